@@ -27,7 +27,7 @@ use usher_net::{
 
 use super::{
     admission::{AgentIdentity, HostAdmission, IdentifiedRequest, JoinReply, JoinRequest},
-    released, wire,
+    wire,
 };
 
 pub(super) const REQUEST: u8 = 1;
@@ -36,7 +36,7 @@ pub(super) const FAILED: u8 = 3;
 pub(super) const IDENTIFIED: u8 = 4;
 pub(super) const JOIN: u8 = 5;
 pub(super) const JOINED: u8 = 6;
-/// The server cannot decide, for want of a leader. Agents of 0.1.0 take it for [`FAILED`].
+/// The server cannot decide, for want of a leader.
 const UNDECIDED: u8 = 7;
 
 /// The largest frame body, in bytes.
@@ -70,7 +70,7 @@ async fn request_certificate(
         if answer.kind == CERTIFICATE {
             return Ok(answer.body.to_vec());
         }
-        // Servers of early 0.1.0 builds do not know this request.
+        // The server may still sign without a proof.
         denied = format!(" ({})", String::from_utf8_lossy(&answer.body));
     }
     let answer = ask(transport, server, REQUEST, &request).await?;
@@ -92,7 +92,7 @@ pub async fn join(
     match answer.kind {
         JOINED => Ok(wire::decode(&answer.body)?),
         UNDECIDED => Err(ClusterError::Unreachable(reason())),
-        _ => Err(released::join_error(reason())),
+        _ => Err(ClusterError::Refused(reason())),
     }
 }
 

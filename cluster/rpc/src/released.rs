@@ -1,18 +1,17 @@
-//! Errors to and from agents of 0.1.0, which know most of them only by their text. Pure.
+//! Errors in the two forms that the release before reads. Pure.
 //!
-//! Every error travels twice: in the form that those agents read, and beside that as it is. This is the one place that
-//! tells errors by their wording, and it does so only if the second form is missing.
+//! Every error travels twice: as one of a few kinds that never change, and beside that as it is. The first form also serves
+//! for a kind that the receiver does not know.
 
 use serde::{Deserialize, Serialize};
 use usher_catalog::{
     command::CommandRefusal,
     proposal::{AppliedCommand, ClusterError},
 };
-use usher_model::permission::PermissionDenied;
 
 use super::message::{ApiResponse, RpcResponse};
 
-/// The kinds of [`ClusterError`] that those agents know.
+/// The kinds of [`ClusterError`] of the first form.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum ReleasedError {
     NoLeader,
@@ -45,17 +44,8 @@ impl From<ReleasedError> for ClusterError {
             ReleasedError::Unsure => Self::OutcomeUnknown,
             ReleasedError::Busy => Self::Busy,
             ReleasedError::Unknown => Self::UnknownRequest,
-            ReleasedError::Refused(text) => PermissionDenied::parse(&text).map_or(Self::Refused(text), Self::Denied),
+            ReleasedError::Refused(text) => Self::Refused(text),
         }
-    }
-}
-
-/// The error of a host's request to join, which those servers send as a text whatever its kind.
-pub(super) fn join_error(text: String) -> ClusterError {
-    let transient = [ClusterError::NoLeader, ClusterError::NotLeader(None), ClusterError::OutcomeUnknown];
-    match transient.iter().any(|error| error.to_string() == text) || text.starts_with("rpc error: ") {
-        true => ClusterError::Unreachable(text),
-        false => ClusterError::Refused(text),
     }
 }
 
@@ -75,45 +65,20 @@ pub fn applied_response(AppliedCommand { index, outcome }: AppliedCommand) -> Rp
 /// The result in the response to a `Propose` request; `None` for another response.
 pub fn applied_command(response: RpcResponse) -> Option<AppliedCommand> {
     let RpcResponse::Applied { index, outcome, refusal } = response else { return None };
-    Some(AppliedCommand { index, outcome: outcome.map_err(|released| refusal.unwrap_or_else(|| by_wording(released))) })
-}
-
-fn by_wording(refusal: CommandRefusal) -> CommandRefusal {
-    let is_outdated = |text: &str| {
-        text.ends_with("index is stale")
-            || ["Missing node registration", "Missing service registration"].contains(&text)
-            || text == CommandRefusal::Stale.to_string()
-    };
-    match refusal {
-        CommandRefusal::Unmet(text) if is_outdated(&text) => CommandRefusal::Outdated(text),
-        CommandRefusal::Invalid(text) if text == CommandRefusal::AccessorInUse.to_string() => {
-            CommandRefusal::AccessorInUse
-        }
-        CommandRefusal::Invalid(text) => {
-            let reset_index =
-                text.split_once("(reset index: ").and_then(|(_, rest)| rest.strip_suffix(')')?.parse().ok());
-            reset_index
-                .map_or(CommandRefusal::Invalid(text), |reset_index| CommandRefusal::BootstrapUsed { reset_index })
-        }
-        CommandRefusal::Transaction(mut failed) => {
-            failed.iter_mut().for_each(|operation| operation.is_stale = is_outdated(&operation.reason));
-            CommandRefusal::Transaction(failed)
-        }
-        refusal => refusal,
-    }
+    Some(AppliedCommand { index, outcome: outcome.map_err(|released| refusal.unwrap_or(released)) })
 }
 
 impl ApiResponse {
     /// Whether the request is refused because of its token.
     pub fn is_denial(&self) -> bool {
-        let by_wording = || PermissionDenied::parse(&String::from_utf8_lossy(&self.body)).is_some();
-        self.status == 403 && self.denial.unwrap_or_else(by_wording)
+        self.status == 403 && self.denial == Some(true)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use usher_catalog::command::{CommandOutcome, FailedOperation};
+    use usher_catalog::command::FailedOperation;
+    use usher_model::permission::PermissionDenied;
 
     use super::*;
     use crate::wire::{decode, decode_error, encode, encode_error};
@@ -139,39 +104,21 @@ mod tests {
     }
 
     #[test]
-    fn released_agents_get_and_send_texts() {
-        let released = ReleasedError::Refused("Permission denied: no".to_owned());
-        assert_eq!(decode::<ReleasedError>(&encode_error(&denied())).unwrap(), released);
-        assert_eq!(decode_error(&encode(&released, 1024).unwrap()).unwrap(), denied());
-        assert_eq!(&encode_error(&ClusterError::OutcomeUnknown)[..8], b"\x01\xa6Unsure");
+    fn a_refusal_keeps_its_kind() {
+        let outdated = CommandRefusal::Outdated("failed to set key \"a\", index is stale".to_owned());
+        let transaction = CommandRefusal::Transaction(vec![FailedOperation::of(0, &outdated)]);
+        let used = CommandRefusal::BootstrapUsed { reset_index: 5 };
+        for refusal in [outdated, transaction, used, CommandRefusal::AccessorInUse] {
+            let applied = AppliedCommand { index: 7, outcome: Err(refusal) };
+            let sent = encode(&applied_response(applied.clone()), 1024).unwrap();
+            assert_eq!(applied_command(decode(&sent).unwrap()), Some(applied));
+        }
     }
 
     #[test]
-    fn refusals_survive_the_way_through_a_released_server() {
-        #[derive(Serialize, Deserialize)]
-        enum ReleasedResponse {
-            Applied { index: u64, outcome: CommandOutcome },
-        }
-        let outdated = CommandRefusal::Outdated("failed to set key \"a\", index is stale".to_owned());
-        let unmet = CommandRefusal::Unmet("key \"a\" doesn't exist".to_owned());
-        let transaction =
-            CommandRefusal::Transaction(vec![FailedOperation::of(0, &outdated), FailedOperation::of(1, &unmet)]);
-        let used = CommandRefusal::BootstrapUsed { reset_index: 5 };
-        for refusal in [outdated, unmet, transaction, used, CommandRefusal::AccessorInUse] {
-            let applied = AppliedCommand { index: 7, outcome: Err(refusal.clone()) };
-            let sent = encode(&applied_response(applied.clone()), 1024).unwrap();
-            assert_eq!(applied_command(decode(&sent).unwrap()), Some(applied.clone()));
-
-            let ReleasedResponse::Applied { index, mut outcome } = decode(&sent).unwrap();
-            match &mut outcome {
-                Err(CommandRefusal::Transaction(failed)) => failed.iter_mut().for_each(|it| it.is_stale = false),
-                Err(CommandRefusal::Unmet(text) | CommandRefusal::Invalid(text)) => {
-                    assert_eq!(*text, refusal.to_string())
-                }
-                other => panic!("released agents do not know {other:?}"),
-            }
-            let passed_on = encode(&ReleasedResponse::Applied { index, outcome }, 1024).unwrap();
-            assert_eq!(applied_command(decode(&passed_on).unwrap()), Some(applied));
-        }
+    fn the_first_form_has_a_text() {
+        let released = ReleasedError::Refused("Permission denied: no".to_owned());
+        assert_eq!(decode::<ReleasedError>(&encode_error(&denied())).unwrap(), released);
+        assert_eq!(&encode_error(&ClusterError::OutcomeUnknown)[..8], b"\x01\xa6Unsure");
     }
 }

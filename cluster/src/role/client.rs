@@ -166,17 +166,13 @@ impl ClientRole {
         self.request_dns_response(RpcRequest::DnsUpdate(message), RepetitionSafety::Unsafe).await
     }
 
-    /// The same for a signed query. Servers of 0.2.0 answer those for SOA records, as updates.
+    /// The same for a signed query.
     pub(crate) async fn forward_dns_query(
         &self,
         message: Vec<u8>,
         is_stream: bool,
     ) -> Result<Option<Vec<u8>>, ClusterError> {
-        let request = RpcRequest::DnsQuery { message: message.clone(), is_stream };
-        match self.request_dns_response(request, RepetitionSafety::Harmless).await? {
-            Some(response) => Ok(Some(response)),
-            None => self.forward_dns_update(message).await,
-        }
+        self.request_dns_response(RpcRequest::DnsQuery { message, is_stream }, RepetitionSafety::Harmless).await
     }
 
     async fn request_dns_response(

@@ -217,9 +217,4 @@ impl PermissionDenied {
     pub fn with_reason(reason: &str) -> Self {
         Self(format!("{}: {reason}", Self::PERMISSION_DENIED))
     }
-
-    /// Recognises a refusal in the error text of an agent that sends no codes.
-    pub fn parse(text: &str) -> Option<Self> {
-        (text.starts_with(Self::PERMISSION_DENIED) || text == Self::ACL_NOT_FOUND).then(|| Self(text.to_owned()))
-    }
 }
