@@ -88,8 +88,6 @@ pub(super) struct RpcCaller {
     /// Id of its node, as in the handshake ([`caller_id`](usher_net::transport::handshake::caller_id)).
     pub(super) id: u64,
     pub(super) privilege: CallerPrivilege,
-    /// Whether it accepts a large response in several frames.
-    pub(super) accepts_chunks: bool,
 }
 
 /// Serves a connection until it ends. Open calls are then dropped.
@@ -107,7 +105,7 @@ where
     let input = BufReader::with_capacity(4 * 1024, input);
     let frames_in = FrameReader::new(input, REQUEST_LIMIT, capacity.requests.clone(), SILENCE)
         .with_progress(acknowledge_progress(frames_out.clone()));
-    let outbox = FrameOutbox::new(frames_out, caller.accepts_chunks, capacity.partly_sent.clone());
+    let outbox = FrameOutbox::new(frames_out, capacity.partly_sent.clone());
     let mut connection = CallConnection {
         caller: caller.id,
         privilege: caller.privilege,

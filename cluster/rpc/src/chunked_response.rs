@@ -4,13 +4,10 @@
 //!   server:  ANSWER (head, "follows") │ CHUNK … │ END          or FAILURE, at any time
 //!   caller:  CREDIT for the window once its reader begins, and for each frame it has taken
 //! ```
-//!
-//! Only for callers whose handshake has [`usher_net::transport::handshake::ACCEPTS_CHUNKS`]. Others get the whole
-//! response in one frame, if it fits.
 
 use std::{io, net::SocketAddr};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use usher_catalog::proposal::ClusterError;
 use usher_net::transport::{frame::RpcFrame, link::ReplyStream};
@@ -46,7 +43,7 @@ impl ChunkedBody {
     }
 }
 
-/// Whether a response is sent in chunks to callers that accept them.
+/// Whether a response is sent in chunks.
 pub(super) fn needs_chunks(response: &ApiResponse) -> bool {
     response.rest.is_some() || response.body.len() > MAX_CHUNK_BYTES
 }
@@ -81,23 +78,6 @@ pub(super) async fn send<F: Future<Output = Option<()>>>(
     send_frame(RpcFrame::empty(END, id)).await?;
     let _all_taken = credit.acquire_many(CHUNK_WINDOW as u32).await;
     None
-}
-
-/// Collects the whole response, for callers that do not accept chunks.
-pub(super) async fn collect(mut response: ApiResponse) -> Result<RpcResponse, ClusterError> {
-    if let Some(mut chunks) = response.rest.take() {
-        let mut body = BytesMut::new();
-        while let Some(chunk) = chunks.recv().await {
-            body.extend_from_slice(&chunk.map_err(ClusterError::refused)?);
-            if body.len() > ANSWER_LIMIT {
-                let reason = "rpc error: the response is too large for an agent of this version: query a server, or \
-                              upgrade the agent";
-                return Err(ClusterError::Refused(reason.to_owned()));
-            }
-        }
-        response.body = body.into();
-    }
-    Ok(RpcResponse::Api(response))
 }
 
 /// Decodes the first frame of a response. Chunks that follow are forwarded as they are read; `permit` is held until the

@@ -24,7 +24,7 @@ use usher_net::transport::{
 use super::{
     chunked_response,
     message::RpcResponse,
-    wire::{self, ANSWER, ANSWER_LIMIT, LONG_LIMIT, failure_frame},
+    wire::{self, ANSWER, LONG_LIMIT, failure_frame},
 };
 
 /// The largest body of a frame that does not wait for its turn.
@@ -62,14 +62,12 @@ impl From<RpcFrame> for OutgoingMessage {
 pub(super) struct FrameOutbox {
     frames: mpsc::Sender<OutgoingMessage>,
     lane: MessageLane,
-    /// Whether the caller accepts a large response in several frames.
-    accepts_chunks: bool,
     partly_sent: TaskTracker,
 }
 
 impl FrameOutbox {
-    pub(super) fn new(frames: mpsc::Sender<OutgoingMessage>, accepts_chunks: bool, partly_sent: TaskTracker) -> Self {
-        Self { frames, lane: MessageLane::Catalog, accepts_chunks, partly_sent }
+    pub(super) fn new(frames: mpsc::Sender<OutgoingMessage>, partly_sent: TaskTracker) -> Self {
+        Self { frames, lane: MessageLane::Catalog, partly_sent }
     }
 
     pub(super) fn in_lane(&self, lane: MessageLane) -> Self {
@@ -84,7 +82,7 @@ impl FrameOutbox {
         credit: &Semaphore,
     ) -> Option<RpcFrame> {
         let answer = match answer {
-            Ok(RpcResponse::Api(response)) if self.accepts_chunks && chunked_response::needs_chunks(&response) => {
+            Ok(RpcResponse::Api(response)) if chunked_response::needs_chunks(&response) => {
                 let _begun = self.partly_sent.token();
                 // The stop may have waited already. The caller repeats its request elsewhere when the connection ends.
                 if self.partly_sent.is_closed() {
@@ -93,7 +91,6 @@ impl FrameOutbox {
                 return chunked_response::send(id, response, credit, |frame| self.send_in_parts(frame, iter::once))
                     .await;
             }
-            Ok(RpcResponse::Api(response)) => chunked_response::collect(response).await,
             answer => answer,
         };
         let response = match answer {
@@ -101,23 +98,15 @@ impl FrameOutbox {
             Err(refusal) => return Some(failure_frame(id, &refusal)),
         };
         let large = matches!(&response, RpcResponse::View(update) if update.is_large());
-        Some(match wire::encode_offloaded(response, large, self.limit()).await {
+        Some(match wire::encode_offloaded(response, large, LONG_LIMIT).await {
             Ok(body) => RpcFrame::new(ANSWER, id, body),
             Err(reason) => failure_frame(id, &reason.into()),
         })
     }
 
-    /// The largest response, in bytes.
-    pub(super) fn limit(&self) -> usize {
-        if self.accepts_chunks { LONG_LIMIT } else { ANSWER_LIMIT }
-    }
-
     /// Sends a frame. `None`: the connection has ended.
     pub(super) async fn send(&self, frame: RpcFrame) -> Option<()> {
-        match self.accepts_chunks {
-            true => self.send_in_parts(frame, into_fragments).await,
-            false => self.send_in_parts(frame, iter::once).await,
-        }
+        self.send_in_parts(frame, into_fragments).await
     }
 
     async fn send_in_parts<P>(&self, frame: RpcFrame, split: fn(RpcFrame) -> P) -> Option<()>
@@ -128,11 +117,6 @@ impl FrameOutbox {
             return self.frames.send(frame.into()).await.ok();
         }
         self.send_parts(split(frame)).await
-    }
-
-    /// Whether the caller accepts a message in several parts.
-    pub(super) fn accepts_parts(&self) -> bool {
-        self.accepts_chunks
     }
 
     /// Sends a large message. The writer takes each part when the link has room for it.
@@ -228,6 +212,7 @@ mod tests {
     use usher_net::transport::frame::{FrameReader, MemoryBudget};
 
     use super::*;
+    use crate::wire::ANSWER_LIMIT;
 
     const IDLE: Duration = Duration::from_secs(1);
 
@@ -236,13 +221,13 @@ mod tests {
         let ((frames, outgoing), (output, input)) = (mpsc::channel(64), tokio::io::duplex(1024));
         tokio::spawn(write_outgoing(output, outgoing));
         let reader = FrameReader::new(input, ANSWER_LIMIT, MemoryBudget::of_kib(1024), 2 * IDLE);
-        (FrameOutbox::new(frames, true, TaskTracker::new()), reader)
+        (FrameOutbox::new(frames, TaskTracker::new()), reader)
     }
 
     #[tokio::test]
     async fn a_stopping_server_begins_no_response_that_it_might_not_finish() {
         let (frames, mut outgoing) = mpsc::channel(64);
-        let outbox = FrameOutbox::new(frames, true, TaskTracker::new());
+        let outbox = FrameOutbox::new(frames, TaskTracker::new());
         outbox.partly_sent.close();
         let response = crate::message::ApiResponse { body: vec![0; 100_000], ..Default::default() };
         let credit = Semaphore::new(1);

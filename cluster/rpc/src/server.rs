@@ -162,8 +162,7 @@ impl PortListener {
     ) -> io::Result<()> {
         match handshake.rpc_type {
             RpcType::Calls => {
-                let accepts_chunks = handshake.sender == handshake::ACCEPTS_CHUNKS;
-                let caller = RpcCaller { id: handshake.target, privilege, accepts_chunks };
+                let caller = RpcCaller { id: handshake.target, privilege };
                 call_connection::serve_connection(stream, caller, self.handler.clone(), &self.capacity).await
             }
             RpcType::Raft => self.consensus.serve_peer(stream, handshake.sender).await,

@@ -151,7 +151,7 @@ impl SubscriptionPublisher {
         };
         let items = update.content.item_count();
         let has_only_changes = removed.is_some();
-        let outgoing = OutgoingUpdate { update, removed, limit: self.context.outbox.limit() };
+        let outgoing = OutgoingUpdate { update, removed, limit: wire::LONG_LIMIT };
         let (shared, bytes) = match outgoing.update.is_large() {
             true => self.transfer_in_turn(outgoing, held.is_some()).await?,
             false => self.transfer(self.context.shared_updates.share(outgoing)).await?,
@@ -189,7 +189,7 @@ impl SubscriptionPublisher {
         }
         let patience = if is_first && !self.waits_for_turn { Patience::Limited } else { Patience::Unlimited };
         let items = outgoing.update.content.item_count();
-        if !outbox.accepts_parts() || !matches!(outgoing.update.content, SubscriptionSnapshot::Service { .. }) {
+        if !matches!(outgoing.update.content, SubscriptionSnapshot::Service { .. }) {
             // It is shared only at its turn, so that a subscriber that waits keeps no bytes beyond the limit.
             let whole = async { self.transfer(shared_updates.share(outgoing)).await };
             return transfers.run(items, patience, transfers.within_memory(items, whole)).await;

@@ -13,15 +13,11 @@ use crate::{
 };
 
 /// Publishes `content` on a connection of its own. Returns the subscriber's end, which holds next to nothing.
-fn publish(
-    limits: &SharedLimits,
-    content: &SubscriptionSnapshot,
-    accepts_chunks: bool,
-) -> frame::FrameReader<DuplexStream> {
+fn publish(limits: &SharedLimits, content: &SubscriptionSnapshot) -> frame::FrameReader<DuplexStream> {
     let (frames, outgoing) = mpsc::channel(64);
     let (output, input) = tokio::io::duplex(1024);
     tokio::spawn(write_outgoing(output, outgoing));
-    let outbox = FrameOutbox::new(frames, accepts_chunks, TaskTracker::new());
+    let outbox = FrameOutbox::new(frames, TaskTracker::new());
     let context = Arc::new(PublishingContext::new(outbox, limits.updates.clone(), limits.transfers.clone()));
     let key = SubscriptionKey::Services;
     let request = SubscribeRequest { waits_for_turn: true, ..key.clone().into() };
@@ -44,13 +40,13 @@ async fn first_kind(subscriber: &mut frame::FrameReader<DuplexStream>) -> Option
 async fn subscribers_that_stall_hold_few_encoded_lists() {
     let names = Vec::from_iter((0..5000).map(|number| format!("a-service-with-the-number-{number}")));
     let (limits, list) = (SharedLimits::default(), SubscriptionSnapshot::Services(names.iter().collect()));
-    let mut subscribers = Vec::from_iter((0..20).map(|_| publish(&limits, &list, true)));
+    let mut subscribers = Vec::from_iter((0..20).map(|_| publish(&limits, &list)));
     let kinds = futures_util::future::join_all(subscribers.iter_mut().map(first_kind)).await;
     assert_eq!(kinds.iter().flatten().count(), 16);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_service_comes_in_parts_only_to_a_subscriber_that_accepts_them() {
+async fn a_large_service_comes_in_parts() {
     let mut state = CatalogState::default();
     for number in 1..=200 {
         let service = Some(Service { id: number.to_string().into(), name: "web".into(), ..Service::default() });
@@ -59,7 +55,5 @@ async fn a_large_service_comes_in_parts_only_to_a_subscriber_that_accepts_them()
         state.apply(number, Command::Register(registration), &mut ChangeSet::default()).unwrap();
     }
     let service = state.subscription_snapshot(&SubscriptionKey::service("web"));
-    for (accepts_chunks, kind) in [(true, FRAGMENT), (false, wire::UPDATE)] {
-        assert_eq!(first_kind(&mut publish(&SharedLimits::default(), &service, accepts_chunks)).await, Some(kind));
-    }
+    assert_eq!(first_kind(&mut publish(&SharedLimits::default(), &service)).await, Some(FRAGMENT));
 }

@@ -338,25 +338,6 @@ async fn next_reply(frames: &mut frame::FrameReader<impl AsyncRead + Unpin>) -> 
     }
 }
 
-/// Like agents that do not know chunks.
-#[tokio::test(flavor = "multi_thread")]
-async fn callers_without_chunks_get_the_whole_response() {
-    let served = Served::start().await;
-    let handshake = Handshake { sender: 0, ..Handshake::CALLS };
-    let mut stream = dial(served.address, handshake, DEADLINE).await.unwrap();
-    for (id, uri) in [(1, "echo"), (2, "long")] {
-        let call = wire::encode(&api(uri, vec![7; 3_000_000]), wire::REQUEST_LIMIT).unwrap();
-        write_frame(&mut stream, &RpcFrame::new(wire::CALL, id, call)).await.unwrap();
-        let budget = frame::MemoryBudget::of_kib(1 << 20);
-        let mut frames = frame::FrameReader::new(&mut stream, wire::ANSWER_LIMIT, budget, DEADLINE);
-        let answer = next_reply(&mut frames).await;
-        assert_eq!((answer.kind, answer.id), (wire::ANSWER, id));
-        let RpcResponse::Api(answer) = wire::decode(&answer.body).unwrap() else { panic!("another answer") };
-        assert_eq!((answer.body.len(), answer.follows), (if id == 1 { 3_000_000 } else { PIECES * 50_000 }, false));
-    }
-    served.stop().await;
-}
-
 /// Updates are not chunked, but may be larger than one frame.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_update_of_any_size_arrives() {
