@@ -36,7 +36,7 @@ pub(super) const SNAPSHOT_CHUNK: u8 = 21;
 pub(super) const END: u8 = 22;
 /// Frame kind: another server has the receiver's Raft id. The body is that server's name and address (text).
 pub(super) const DUPLICATE_ID: u8 = 23;
-/// Frame kind: a server says who it is, and asks who responds. Releases up to 0.3.0 close the connection.
+/// Frame kind: a server says who it is, and asks who responds.
 pub(super) const INTRODUCE: u8 = 24;
 /// Frame kind: response to any request.
 pub(super) const ANSWER: u8 = 32;
@@ -51,7 +51,7 @@ pub(super) const ANSWER_LIMIT: usize = 64 * 1024;
 /// Approximate bytes of entries in one request; one entry always fits.
 pub(super) const BATCH_BYTES: usize = 1024 * 1024;
 
-/// A request with the holder that it is for. Releases up to 0.3.0 name none, and ignore the field.
+/// A request with the holder that it is for.
 pub(super) type Addressed<T> = (T, Option<Recipient>);
 
 #[derive(Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use usher_platform::ticks::sleep_to_tick;
 
 use super::{
     Holder,
-    introduction::{INTRODUCTION_TIME, Introduction, IntroductionAnswer, NoAnswer},
+    introduction::{INTRODUCTION_TIME, Introduction, IntroductionAnswer},
     refusal::RefusedCopy,
     renaming::{RenamingError, VoterCensus, VoterResponse},
 };
@@ -18,11 +18,11 @@ use crate::{Consensus, RaftStartError, types::RaftNode, wait_until_stopped};
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Responses to one round of introductions, by the Raft id that was asked for.
-struct Answers(Vec<(u64, Result<IntroductionAnswer, NoAnswer>)>);
+struct Answers(Vec<(u64, Option<IntroductionAnswer>)>);
 
 impl Answers {
     fn received(&self) -> impl Iterator<Item = (u64, &IntroductionAnswer)> {
-        self.0.iter().filter_map(|(raft_id, answer)| Some((*raft_id, answer.as_ref().ok()?)))
+        self.0.iter().filter_map(|(raft_id, answer)| Some((*raft_id, answer.as_ref()?)))
     }
 }
 
@@ -60,9 +60,7 @@ impl Consensus {
             return Ok(None);
         };
         let answers = self.introduce_to_all(false).await;
-        let has_earlier_release =
-            answers.0.iter().any(|(id, answer)| *id == self.raft_id && matches!(answer, Err(NoAnswer::Unsupported)));
-        if let Some(original) = self.find_rival(&answers).or(has_earlier_release.then_some(&listed)) {
+        if let Some(original) = self.find_rival(&answers) {
             self.refusal_file.write(&original.to_string()).await;
             return Ok(Some(format!(
                 "is a copy of that of {original}, which is running: remove it to add this server as a new one"

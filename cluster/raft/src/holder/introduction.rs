@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use usher_net::transport::{
     frame::RpcFrame,
     handshake::{Handshake, RpcType},
-    link::{LinkConfig, LinkError, RpcLink},
+    link::{LinkConfig, RpcLink},
 };
 
 use super::{
@@ -58,26 +58,17 @@ pub(crate) struct IntroductionAnswer {
     pub(super) is_established: bool,
 }
 
-/// Reason why a request has no response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NoAnswer {
-    /// No server with that Raft id responds at the address.
-    Absent,
-    /// There is one, but it does not know the request: it has a release up to 0.3.0.
-    Unsupported,
-}
-
 impl Consensus {
-    /// Sends an introduction to the server with a Raft id at an address.
+    /// Sends an introduction to the server with a Raft id at an address. `None` if no such server responds there.
     pub(super) async fn introduce(
         &self,
         (raft_id, address): (u64, &str),
         introduction: &Introduction,
         deadline: Duration,
-    ) -> Result<IntroductionAnswer, NoAnswer> {
-        let body = codec::encode(RecordKind::Introduction, introduction).map_err(|_| NoAnswer::Absent)?;
+    ) -> Option<IntroductionAnswer> {
+        let body = codec::encode(RecordKind::Introduction, introduction).ok()?;
         let frame = self.request_once((raft_id, address), wire::INTRODUCE, body.into(), deadline).await?;
-        codec::decode(RecordKind::IntroductionAnswer, &frame.body).map_err(|_| NoAnswer::Unsupported)
+        codec::decode(RecordKind::IntroductionAnswer, &frame.body).ok()
     }
 
     async fn request_once(
@@ -86,15 +77,11 @@ impl Consensus {
         kind: u8,
         body: Bytes,
         deadline: Duration,
-    ) -> Result<RpcFrame, NoAnswer> {
-        let address: SocketAddr = address.parse().map_err(|_| NoAnswer::Absent)?;
+    ) -> Option<RpcFrame> {
+        let address: SocketAddr = address.parse().ok()?;
         let handshake = Handshake { rpc_type: RpcType::Raft, sender: self.raft_id, target: raft_id };
         let mut request = RpcLink::open(&self.transport, address, handshake, LINK_CONFIG).request(kind, body);
-        match timeout(deadline, request.answer()).await {
-            Ok(Ok(frame)) => Ok(frame),
-            Ok(Err(LinkError { sent: true, .. })) => Err(NoAnswer::Unsupported),
-            Ok(Err(LinkError { sent: false, .. })) | Err(_) => Err(NoAnswer::Absent),
-        }
+        timeout(deadline, request.answer()).await.ok()?.ok()
     }
 
     /// Responds to the introduction of a server with the Raft id `sender`.
@@ -130,17 +117,15 @@ impl Consensus {
         if listed.address == claimant.address {
             return false;
         }
-        match self.introduce((raft_id, &listed.address), &Introduction::default(), PROBE_TIME).await {
-            Ok(answer) => !answer.server.is_same_server(claimant) && Holder::of(&answer.server) == Holder::of(listed),
-            Err(reason) => reason == NoAnswer::Unsupported,
-        }
+        let answer = self.introduce((raft_id, &listed.address), &Introduction::default(), PROBE_TIME).await;
+        answer.is_some_and(|it| !it.server.is_same_server(claimant) && Holder::of(&it.server) == Holder::of(listed))
     }
 
     /// Whether a server with the Raft id of `peer` responds at its address.
     pub fn is_reachable<'a>(&'a self, peer: &'a RaftPeer) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             let answer = self.introduce((peer.raft_id, &peer.address), &Introduction::default(), PROBE_TIME).await;
-            !matches!(answer, Err(NoAnswer::Absent))
+            answer.is_some()
         })
     }
 
@@ -159,18 +144,17 @@ impl Consensus {
             let Some(listed) = self.addresses.settled_entry(found.raft_id) else { return false };
             let copy = (found.raft_id, found.address.as_str());
             let answer = self.introduce(copy, &Introduction::default(), PROBE_TIME).await;
-            let in_other_quorum = answer.as_ref().ok().filter(|answer| answer.is_established);
+            let in_other_quorum = answer.as_ref().filter(|answer| answer.is_established);
             if !self.runs_beside(found.raft_id, &listed, &claimant).await {
                 // Its log may have other entries with the same terms and indexes.
                 return in_other_quorum.is_some();
             }
             // A slow response must not stop the wrong server. The leader asks again.
-            let is_undecided = matches!(answer, Err(NoAnswer::Absent));
-            if is_undecided || in_other_quorum.is_some_and(|other| self.yields_to(other)) {
+            if answer.is_none() || in_other_quorum.is_some_and(|other| self.yields_to(other)) {
                 return true;
             }
             self.refused_copies.record(&claimant, &listed);
-            if self.request_once(copy, wire::DUPLICATE_ID, listed.to_string().into(), PROBE_TIME).await.is_err() {
+            if self.request_once(copy, wire::DUPLICATE_ID, listed.to_string().into(), PROBE_TIME).await.is_none() {
                 tracing::debug!(target: "agent.server.raft", "{claimant} was not notified");
             }
             true

@@ -22,9 +22,8 @@
 //!
 //! The argument does not cover a copy with the name and node id of its original: treating a new address as a new holder
 //! would stop a cluster whenever two of three hosts get new leases. Such a copy is refused when it reaches a server
-//! that reaches the original, and stores the refusal. Nor does it cover a leader with a release up to 0.3.0, whose
-//! requests name no holder, or copies of a majority that meet only each other and the renamed rest: they look exactly
-//! like recreated containers.
+//! that reaches the original, and stores the refusal. Nor does it cover copies of a majority that meet only
+//! each other and the renamed rest: they look exactly like recreated containers.
 
 pub(super) mod claim;
 pub(super) mod introduction;
