@@ -172,10 +172,6 @@ pub fn instance_set(found: InstanceList) -> InstanceSet {
         };
         unlisted.entry(other.address).and_modify(|known| *known = state.min(*known)).or_insert(state);
     }
-    // Agents of earlier builds tell only these.
-    for address in found.critical {
-        unlisted.entry(address.to_string()).or_insert(UnlistedState::Failing);
-    }
     InstanceSet {
         instances: (0..).zip(found.instances).map(instance).collect(),
         unlisted,

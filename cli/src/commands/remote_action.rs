@@ -59,9 +59,7 @@ pub(super) async fn locate(id: &str, client: &ApiClient) -> Option<String> {
     // The caller has a message without this hint, so an error is not worth a second one.
     let report: InstanceReport =
         client.get(client.cluster_request("/v1/status/instances").with("id", id)).await.ok()?;
-    // Agents up to 0.4.0 ignore the parameter.
-    let nodes: Vec<&str> =
-        report.instances.iter().filter(|it| it.id.eq_ignore_ascii_case(id)).map(|it| &*it.node).collect();
+    let nodes: Vec<&str> = report.instances.iter().map(|it| &*it.node).collect();
     let (named, others) = nodes.split_at(nodes.len().min(MAX_NAMED));
     let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     match named {
@@ -128,10 +126,9 @@ async fn has_effect(action: &RemoteAction, client: &ApiClient) -> Result<bool, C
 
 fn describe_timeout(action: &RemoteAction) -> String {
     let hint = match action.kind {
-        ActionKind::Drain => " Agents up to 0.4.0 drain only by a command on their host.",
-        ActionKind::Undrain => " The service's definition may set Draining, or that agent may be 0.4.0 or older.",
+        ActionKind::Undrain => " The service's definition may set Draining.",
         ActionKind::Remove => " A program may also have registered the service again.",
-        ActionKind::Maintain | ActionKind::Resume => "",
+        ActionKind::Drain | ActionKind::Maintain | ActionKind::Resume => "",
     };
     format!(
         "The catalog does not show the change after {} s. The agent of {} may be down or slow: see its log.{hint}",

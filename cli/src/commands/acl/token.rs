@@ -62,7 +62,7 @@ pub struct TokenSelector {
 #[command(verbatim_doc_comment)]
 pub struct CreateToken {
     /// Accessor ID, a UUID. By default it is generated.
-    #[arg(long, value_name = "id", alias = "accessor-id")]
+    #[arg(long, value_name = "id")]
     accessor: Option<String>,
     /// Secret, a UUID. By default it is generated.
     #[arg(long, value_name = "secret")]

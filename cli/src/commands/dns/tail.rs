@@ -55,14 +55,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
 async fn print_queries(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let request = client.agent_request("/v1/agent/dns/tail").with("failed", &args.failed.to_string());
     let request = request.with_nonempty("name", args.name.as_deref().unwrap_or_default());
-    let mut stream = match client.stream(request).await {
-        Err(ClientError::Status { code: 404, text }) if text.trim().is_empty() => {
-            let text =
-                "This agent runs an older version, which cannot stream queries. Set dns_config.log_queries there.";
-            return Err(CommandError::Other(text.into()));
-        }
-        response => response.context("Error following queries")?,
-    };
+    let mut stream = client.stream(request).await.context("Error following queries")?;
     out.problem("Following the agent's DNS queries. Press Ctrl-C to stop.");
     let mut received = Vec::new();
     while let Some(bytes) = stream.next().await.context("Error reading queries")? {

@@ -55,11 +55,6 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         .with_nonempty("node", args.node.as_deref().unwrap_or_default())
         .with_nonempty("limit", &args.limit.map_or_default(|limit| limit.to_string()));
     let response: serde_json::Value = client.get(request).await.context("Error listing queries")?;
-    if args.node.is_some() && response.get("Coverage").is_none() {
-        return Err(CommandError::Other(
-            "This agent runs an older version, which reports only its own queries.".into(),
-        ));
-    }
     if let Some(top) = args.format.print_or_parse::<TopNamesView>(out, response)? {
         out.styled(&render_top(&top, out.width()))?;
     }
@@ -109,8 +104,7 @@ fn failures(name: &NameStatsView) -> StyledText {
 fn clients(name: &NameStatsView) -> StyledText {
     let shown = name.askers.iter().take(MAX_CLIENTS);
     let mut named: Vec<String> = shown.map(|client| format!("{} ({})", client.label(), client.questions)).collect();
-    // Older agents send no number of clients.
-    let more = name.clients.max(name.askers.len()) - named.len();
+    let more = name.clients.saturating_sub(named.len());
     named.extend((more > 0).then(|| format!("{more} more")));
     named.join(", ").into()
 }

@@ -63,11 +63,8 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         return Ok(ExitCode::SUCCESS);
     }
     let lifetime = args.ttl.map_or_default(duration::format);
-    let mut body = json!({"Node": args.node, "Reusable": args.reusable, "ExpirationTTL": lifetime});
-    // Servers of 0.1.0 refuse the field.
-    if let Some(fields) = body.as_object_mut().filter(|_| !args.services.is_empty()) {
-        fields.insert("Services".to_owned(), json!(args.services));
-    }
+    let body =
+        json!({"Node": args.node, "Reusable": args.reusable, "ExpirationTTL": lifetime, "Services": args.services});
     let made: TicketView =
         client.put_and_read(client.agent_request("/v1/acl/ticket"), &body).await.context("Error creating a ticket")?;
     if !args.format.print_if_json(out, &made)? {

@@ -3,12 +3,8 @@
 use std::{process::ExitCode, time::Duration};
 
 use clap::builder::NonEmptyStringValueParser;
-use serde_json::{Map, Value};
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
-use usher_model::{
-    api::{ActionKind, RemoteAction},
-    service::SERVICE_FIELDS,
-};
+use usher_model::api::{ActionKind, RemoteAction};
 use usher_syntax::duration;
 
 use crate::{
@@ -71,18 +67,5 @@ pub(super) async fn set_draining(
 ) -> Result<Vec<String>, ClientError> {
     let request = client.agent_request("/v1/agent/service/drain").segment(id).with("enable", &enable.to_string());
     let request = request.with_nonempty("ttl", &ttl.map_or_default(duration::format));
-    match client.put_for_warnings(request, None).await {
-        // Agents up to 0.3.0 take the path for that of a service.
-        Err(ClientError::Status { code: 405, .. }) => register_again(id, enable, client).await,
-        result => result,
-    }
-}
-
-async fn register_again(id: &str, draining: bool, client: &ApiClient) -> Result<Vec<String>, ClientError> {
-    let mut service: Map<String, Value> = client.get(client.agent_request("/v1/agent/service").segment(id)).await?;
-    let name = service.remove("Service").unwrap_or_default();
-    service.retain(|key, _| SERVICE_FIELDS.iter().any(|field| field.api_name == key));
-    service.insert("Name".into(), name);
-    service.insert("Draining".into(), draining.into());
-    client.put_for_warnings(client.agent_request("/v1/agent/service/register"), Some(&service.into())).await
+    client.put_for_warnings(request, None).await
 }

@@ -12,7 +12,10 @@ use usher_client::{
 use usher_model::api::{ReadinessView, StatusReport, StatusVerdict};
 
 pub use self::render::{describe_source, time_since};
-use super::{error::CommandError, format::FormatFlags};
+use super::{
+    error::{CommandError, ErrorContext},
+    format::FormatFlags,
+};
 use crate::output::{Output, style::TextStyle};
 
 /// Exit code if there are problems. 1 is that of errors.
@@ -127,9 +130,7 @@ async fn watch(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Exit
 }
 
 async fn fetch_report(client: &ApiClient) -> Result<StatusReport, CommandError> {
-    let mut report: StatusReport = fetch(client, client.cluster_request("/v1/status/problems")).await?;
-    // Older agents send no verdict.
-    report.set_verdict(report.source.filtered || !report.healthy);
+    let report: StatusReport = fetch(client, client.cluster_request("/v1/status/problems")).await?;
     if report.verdict == StatusVerdict::Unknown {
         return Err(CommandError::Other(
             "The status is not known: it needs node:read and service:read. Set a token that has them \
@@ -140,22 +141,15 @@ async fn fetch_report(client: &ApiClient) -> Result<StatusReport, CommandError> 
     Ok(report)
 }
 
-/// Requests a route below `/v1/status` that earlier versions lack.
+/// Requests a route below `/v1/status`.
 pub async fn fetch<T: DeserializeOwned>(client: &ApiClient, request: RequestTarget) -> Result<T, CommandError> {
     let context = "Error reading the status";
-    let problem = match tokio::time::timeout(RESPONSE_TIMEOUT, client.get(request)).await {
-        Ok(Ok(response)) => return Ok(response),
-        Ok(Err(ClientError::Status { code: 404, .. })) => {
-            "the agent has an older version than this command. Upgrade it, or use 'usher members', 'usher dns explain \
-             NAME' and its UI."
-                .to_owned()
-        }
-        Ok(Err(ClientError::Status { code: 501, text })) => text,
-        Ok(Err(source)) => return Err(CommandError::Request { context: context.to_owned(), source }),
-        Err(_) => format!(
-            "the agent has not responded within {} s. Its process may be hung: query another agent with -http-addr.",
-            RESPONSE_TIMEOUT.as_secs()
-        ),
-    };
+    if let Ok(response) = tokio::time::timeout(RESPONSE_TIMEOUT, client.get(request)).await {
+        return response.context(context);
+    }
+    let problem = format!(
+        "the agent has not responded within {} s. Its process may be hung: query another agent with -http-addr.",
+        RESPONSE_TIMEOUT.as_secs()
+    );
     Err(CommandError::Other(format!("{context}: {problem}")))
 }

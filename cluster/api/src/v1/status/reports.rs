@@ -82,11 +82,11 @@ async fn ask_better_informed(cx: &mut AgentContext, path: &str) -> Result<Report
     if cx.api.agent.is_remote_datacenter(&datacenter) {
         let request = ForwardedRequest { method: "GET", uri };
         if let Some(reply) = forward::forward_to_datacenter(&cx.api, &mut cx.cx, request, &datacenter).await? {
-            return require_known_route(reply, path).map(ReportSource::Other);
+            return Ok(ReportSource::Other(reply));
         }
     } else if !cx.api.agent.is_server() {
         match ask_server(cx, uri).await {
-            Ok(reply) => return require_known_route(reply, path).map(ReportSource::Other),
+            Ok(reply) => return Ok(ReportSource::Other(reply)),
             Err(error) => server_error = Some(error),
         }
     } else if let Some(reply) = ask_leader(cx, uri).await {
@@ -146,13 +146,4 @@ async fn ask(cx: &AgentContext, uri: String, destination: Destination, limit: Du
             .last_call_error()
             .unwrap_or_else(|| format!("none responded within {} s", limit.as_secs()))),
     }
-}
-
-/// Tells a server that lacks the route from an agent that does.
-fn require_known_route(reply: Reply, path: &str) -> Result<Reply, ApiError> {
-    if reply.status != StatusCode::NOT_FOUND {
-        return Ok(reply);
-    }
-    let text = format!("The server that was asked has an older version, without {path}: upgrade the servers");
-    Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, text))
 }
