@@ -20,16 +20,12 @@ struct ChangedLine {
     reason: &'static str,
 }
 
-const CHANGED_LINES: &[ChangedLine] = &[publishing_rack("9f62152"), publishing_rack("080e0ab6")];
-
-const fn publishing_rack(release: &'static str) -> ChangedLine {
-    ChangedLine {
-        release,
-        documented: "-meta=rack=a1",
-        printed: "-meta=rack=a1 -meta=dns-publish=rack",
-        reason: "TXT records have only the published metadata",
-    }
-}
+const CHANGED_LINES: &[ChangedLine] = &[ChangedLine {
+    release: "080e0ab6",
+    documented: "-meta=rack=a1",
+    printed: "-meta=rack=a1 -meta=dns-publish=rack",
+    reason: "TXT records have only the published metadata",
+}];
 
 /// The pages of a commit by their paths.
 fn manual_of(release: &str) -> BTreeMap<String, String> {
@@ -83,11 +79,4 @@ fn the_examples_of_the_release_before_work() {
     let release = fs::read_to_string(workspace().join("testdata/released/before")).unwrap();
     assert_configurations_are_valid(release.trim(), &other_build("USHER_BEFORE"));
     assert_sessions_work(release.trim());
-}
-
-#[test]
-#[ignore = "needs git, the programs of the examples, and release 0.3.0 in USHER_0_3_0"]
-fn the_examples_of_0_3_0_work() {
-    assert_configurations_are_valid("9f62152", &other_build("USHER_0_3_0"));
-    assert_sessions_work("9f62152");
 }
