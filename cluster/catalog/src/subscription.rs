@@ -27,7 +27,7 @@ use super::{
     watch::Topic,
 };
 
-/// Data that an agent can subscribe to. The constructors fold names, because servers up to 0.3.0 expect lower case.
+/// Data that an agent can subscribe to. The constructors fold names.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SubscriptionKey {
     /// The instances of a service, with their nodes and health.

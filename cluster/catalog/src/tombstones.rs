@@ -105,12 +105,6 @@ impl<K: Ord + Clone + Deref<Target = str>> Tombstones<K> {
         window
     }
 
-    /// An index that is high enough for all forgotten names, for the snapshots that 0.3.0 reads.
-    pub(super) fn floor(&self) -> u64 {
-        let indexes = self.by_name.values().map(|tombstone| tombstone.index.max(tombstone.gap));
-        if self.cursor.is_some() { indexes.max().unwrap_or_default() } else { 0 }
-    }
-
     /// Takes over an item of [`Self::iter`].
     pub(super) fn restore(&mut self, name: K, index: u64, gap: u64) {
         self.by_name.insert(name, Tombstone { index, gap });

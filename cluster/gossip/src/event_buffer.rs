@@ -138,8 +138,8 @@ impl UserEventBuffer {
         is_news
     }
 
-    /// Whether the event is known without its signature, which members of early 0.1.0 builds do not pass on. It counts
-    /// as new then: without a signature it may not have been delivered.
+    /// Whether the event is known without its signature. It counts as new then: without a signature it may not have been
+    /// delivered.
     fn adds_signature(&self, key: EventKey, signature: Option<ServerSignature>) -> bool {
         signature.is_some() && self.known.get(&key).is_some_and(|known| known.event.signature.is_none())
     }

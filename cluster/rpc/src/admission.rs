@@ -39,7 +39,7 @@ pub struct JoinRequest {
     pub ticket: Secret,
     /// Secret of the token that the host wants, chosen by itself: so it can repeat a request whose answer was lost.
     pub token: Secret,
-    /// Whether the host asks for another token when its own has ended. Agents of 0.1.0 do not.
+    /// Whether the host asks for another token when its own has ended.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub can_return: bool,
     /// Services that were registered at the host with tokens that are replaced.

@@ -51,8 +51,7 @@ const SHORT_LINK_CONFIG: LinkConfig = LinkConfig {
 const STALE_LINK_TIME: Duration = Duration::from_millis(100);
 /// Open calls of this agent, without blocking queries; further ones wait within their deadline.
 const CALLS: usize = 4096;
-/// Open blocking queries of this agent; further ones are refused. A server of 0.1.0 takes 4,096 calls of both
-/// kinds together.
+/// Open blocking queries of this agent; further ones are refused.
 const MAX_WATCHES: usize = 4000;
 /// Updates of a subscription that the server may send before it gets new credit.
 pub(super) const WINDOW: u32 = 4;

@@ -84,7 +84,7 @@ pub struct SubscribeRequest {
     /// Whether the subscriber knows updates that have only changes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_changes: bool,
-    /// The same for [`SubscriptionKey::Access`], which 0.3.0 only takes whole.
+    /// The same for [`SubscriptionKey::Access`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_acl_changes: bool,
     /// Whether the subscriber knows [`ACCEPTED`](crate::wire::ACCEPTED), after which it waits for the first update without
@@ -99,7 +99,7 @@ pub struct SubscribeRequest {
     /// the same instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_digest: Option<u64>,
-    /// ID of the caller's cluster. A server of another one refuses the request; those up to 0.4.0 ignore it.
+    /// ID of the caller's cluster. A server of another one refuses the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
 }
@@ -157,7 +157,7 @@ pub enum RpcRequest {
         #[serde(default)]
         token: String,
         /// The program that a client agent passes the command on for, as rate limits tell programs apart. `None` for an
-        /// agent's own registrations and check results, and from agents of 0.1.0.
+        /// agent's own registrations and check results.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         client: Option<String>,
         /// See [`SubscribeRequest::cluster_id`].
@@ -180,7 +180,7 @@ pub enum RpcRequest {
         #[serde(default)]
         tokens: Vec<Secret>,
         /// Applied index that the caller knows. The server responds once it has a later one, has lost its leader, or
-        /// after [`PROGRESS_HOLD`]. Servers of early 0.1.0 builds respond at once.
+        /// after [`PROGRESS_HOLD`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         newer_than: Option<u64>,
         /// See [`SubscribeRequest::cluster_id`].
@@ -358,7 +358,6 @@ pub struct Identity {
     pub peers: Vec<u64>,
     #[serde(rename = "lacks_room")]
     pub is_disk_full: bool,
-    /// `None` from servers up to 0.4.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub progress: Option<ProgressReport>,
 }

@@ -70,13 +70,10 @@ impl EventService {
     pub(super) async fn fire(&self, event: NewEvent, token: &str) -> Result<UserEvent, EventError> {
         event.validate()?;
         if let Some(servers) = self.approval.judging_servers(&self.gossip.members()) {
-            match servers.fire_event(event.clone(), token.into()).await {
-                Ok(Some(fired)) => return Ok(fired),
-                // Servers of early 0.1.0 builds leave it to the agent.
-                Ok(None) => {}
-                Err(ClusterError::Denied(denied)) => return Err(denied.into()),
-                Err(error) => return Err(EventError::NotAllowed(error.to_string())),
-            }
+            return servers.fire_event(event, token.into()).await.map_err(|error| match error {
+                ClusterError::Denied(denied) => denied.into(),
+                error => EventError::NotAllowed(error.to_string()),
+            });
         }
         self.gossip.fire(event, self.approval.signer()).await
     }

@@ -285,9 +285,9 @@ impl ServerRpcHandler {
         }
     }
 
-    /// Counts a write that a client agent passes on towards the rate limits. Agents of 0.1.0 name no program, but write
-    /// keys only for one. The services that an agent registers count for its node; check results and deregistrations are
-    /// never limited, since DNS would answer with failed instances.
+    /// Counts a write that a client agent passes on towards the rate limits. Keys count even if no program is named. The
+    /// services that an agent registers count for its node; check results and deregistrations are never limited, since DNS
+    /// would answer with failed instances.
     fn admit(&self, command: &Command, client: Option<&str>, token: &str) -> Result<(), ClusterError> {
         let writer = client.or_else(|| match command {
             Command::Key(_) => Some(""),

@@ -129,13 +129,11 @@ impl ClientRole {
     }
 
     /// Asks a server to authorize and fire a user event. `None` if the servers' version does not do that.
-    pub(crate) async fn fire_event(&self, event: NewEvent, token: Secret) -> Result<Option<UserEvent>, ClusterError> {
+    pub(crate) async fn fire_event(&self, event: NewEvent, token: Secret) -> Result<UserEvent, ClusterError> {
         let request = RpcRequest::FireEvent { event: event.clone(), token };
-        match call_until_answered(self, request, RepetitionSafety::Unsafe).await {
-            Ok((_, RpcResponse::Event { id, time })) => Ok(Some(UserEvent { id, time, event })),
-            Ok((server, _)) => Err(unexpected(server)),
-            Err(ClusterError::UnknownRequest) => Ok(None),
-            Err(error) => Err(error),
+        match call_until_answered(self, request, RepetitionSafety::Unsafe).await? {
+            (_, RpcResponse::Event { id, time }) => Ok(UserEvent { id, time, event }),
+            (server, _) => Err(unexpected(server)),
         }
     }
 

@@ -94,7 +94,7 @@ pub(crate) fn admit(
         };
         let pass =
             proof.as_ref().filter(|proof| proof.as_ticket().is_some_and(|it| it.is_for_return)).ok_or_else(gone)?;
-        // An agent of 0.1.0 gets its secret back if that has ended only because the host had left.
+        // A host that cannot ask for another token gets its secret back if that has ended only because the host had left.
         let RotationTable { current, last, .. } = &**state.rotations();
         let is_replaced = current.is_some() || last.as_ref().is_some_and(|last| pass.created <= last.ended);
         if *can_return || is_replaced {

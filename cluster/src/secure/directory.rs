@@ -200,8 +200,7 @@ impl SecureDirectory {
         let chain = certificates(&cross_certificate).chain(certificates(&own_chain).skip(1).take_while(lasts));
         let config = self.read_config()?;
         let former = ["initial_management", "initial_agents"].map(|name| token_in(&config, name).unwrap_or_default());
-        // Version 0.1.0 keeps its journal until the rotation ends, so an interrupted one has left tokens that are still
-        // valid.
+        // A stored journal may be that of an interrupted rotation, whose former tokens are still valid.
         let left_over = self.read_journal()?.into_iter().flat_map(|secrets| secrets.former_tokens);
         let [management, agents] = [(); 2].map(|()| Secret::new(Uuid::new_v4().to_string()));
         Ok(ClusterSecrets {

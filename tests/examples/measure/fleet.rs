@@ -3,7 +3,7 @@
 //!     cargo run --release -p usher-tests --example measure -- fleet target/release/usher [OTHER-BINARY ...]
 //!
 //! `MEASURE=1000` selects one size. `FLEET_SECONDS` is the length of each phase; the default is 60. `FLEET_NAME_LISTS` is the
-//! percentage of agents that follow the list of service names: 1 by default, and 100 for agents of 0.3.0. With `FLEET_RELEASED=1`
+//! percentage of agents that follow the list of service names: 1 by default. With `FLEET_RELEASED=1`
 //! they subscribe as agents of 0.7.0 do. It needs root, and 12,000 open files for the largest size.
 
 use std::{path::Path, time::Duration};

@@ -119,12 +119,9 @@ pub enum SnapshotRecord {
     Indexes {
         /// Indexes of whole-table queries.
         lists: TableIndexes,
-        /// Minimum index of queries on a missing node. Only 0.3.0 reads these three: each of its snapshots has other values,
-        /// so servers that took them over would disagree permanently.
+        /// These three are part of the format, which requires them, and are not read.
         unknown_node: u64,
-        /// Minimum index of queries on a missing service.
         unknown_service: u64,
-        /// Minimum index of queries on a missing key.
         #[serde(default)]
         unknown_key: u64,
         /// Index at which the last session ended.
@@ -212,9 +209,9 @@ impl CatalogState {
             .map(|(node, grace)| SnapshotRecord::AnnouncedStop { node: node.clone(), grace: *grace });
         let last = SnapshotRecord::Indexes {
             lists: table_indexes.clone(),
-            unknown_node: node_tombstones.floor(),
-            unknown_service: service_tombstones.floor(),
-            unknown_key: kv.tombstones.floor(),
+            unknown_node: 0,
+            unknown_service: 0,
+            unknown_key: 0,
             ended_session: sessions.last_end_index,
             removed_query: prepared_queries.last_removal_index,
             sweeps: Box::new(SweepCursors {

@@ -69,15 +69,9 @@ fn removals_of_other_names_change_no_index() {
     let mut restored = CatalogState::from_records(state.records().map(encoded_and_decoded)).unwrap();
     restored.set_applied_index(log.index);
     assert!(restored == *state);
-    let Some(SnapshotRecord::Indexes { unknown_key, unknown_service, unknown_node, .. }) = state.records().last()
-    else {
-        panic!("the last record has the indexes")
-    };
-    let of_release_before = [unknown_key, unknown_key, unknown_service, unknown_node];
     for (first, name) in removed {
-        for later in [indexes_of(state, &name), of_release_before] {
-            assert!(first.iter().zip(later).all(|(first, later)| *first <= later), "{name}: {first:?}, {later:?}");
-        }
+        let later = indexes_of(state, &name);
+        assert!(first.iter().zip(later).all(|(first, later)| *first <= later), "{name}: {first:?}, {later:?}");
     }
 }
 

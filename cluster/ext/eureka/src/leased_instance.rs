@@ -81,7 +81,7 @@ impl LeasedInstance {
         Some(leased)
     }
 
-    /// Whether the catalog has its service as it is. Versions up to 0.4.0 have stored no disabled port, and no mark for HTTPS.
+    /// Whether the catalog has its service as it is. A stored one may lack a disabled port, and the mark for HTTPS.
     pub(super) fn is_stored_in(&self, state: &CatalogState) -> bool {
         let node = state.stored_node(VirtualNode::EUREKA.node_of(&self.service.id, state));
         node.and_then(|node| node.service(&self.service.id)).is_some_and(|stored| **stored == self.service)

@@ -36,7 +36,7 @@ pub(super) struct ReportedName {
     /// Seconds from the last query to the report.
     pub(super) age: u32,
     pub(super) last_outcome: QueryOutcome,
-    /// `None` if the last query was answered, and from agents up to 0.6.0.
+    /// `None` if the last query was answered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) failures: Option<FailureStreak>,
     pub(super) clients: Vec<ReportedClient>,

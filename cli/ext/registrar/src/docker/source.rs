@@ -108,7 +108,7 @@ impl<'a> DockerSource<'a> {
             Some(id) if id != self.engine => return Err(EngineError::OtherEngine(self.engine.clone())),
             _ => {}
         }
-        // Version 0.3.0 has recorded the address.
+        // Stored instances may have the address as their source.
         feed.set_source_ids([&self.engine, address].into_iter().chain(&self.options.takes_over).cloned().collect());
         Ok(())
     }

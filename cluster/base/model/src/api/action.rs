@@ -33,7 +33,6 @@ pub enum ActionKind {
     Maintain,
     /// Disable maintenance mode.
     Resume,
-    /// Agents up to 0.4.0 ignore this and the next one.
     Drain,
     Undrain,
     /// Deregister.

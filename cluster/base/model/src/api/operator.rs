@@ -210,7 +210,7 @@ pub struct SecuritySettings {
     pub tls: BTreeSet<String>,
     /// Hash of the trusted certificate authorities; empty if there are none.
     pub authorities: String,
-    /// Hash of their names and keys, which a renewal keeps. Empty before version 0.4.0.
+    /// Hash of their names and keys, which a renewal keeps.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub authority_keys: String,
     /// Hash of the authority with which a server signs certificates; empty if it signs none.

@@ -39,7 +39,7 @@ use super::{
 
 /// Asks the server for a sign of life. Sent by the side that opened the connection.
 pub const PING: u8 = 1;
-/// Reply to a ping. On a connection for calls it is padded if the ping is, except from servers up to 0.4.0.
+/// Reply to a ping. On a connection for calls it is padded if the ping is.
 pub const PONG: u8 = 2;
 /// Cancels a request.
 pub const CANCEL: u8 = 3;
