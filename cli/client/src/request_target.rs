@@ -1,6 +1,9 @@
 //! Path and query of a request, escaped. Pure.
 
-use std::fmt::Write;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// All but the unreserved characters (RFC 3986 section 2.3).
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Target of a request: a path and a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,15 +87,7 @@ fn escape_part(text: &str, into: &mut String) {
 }
 
 fn escape(text: &str, into: &mut String) {
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => into.push(char::from(byte)),
-            _ => {
-                // Writing to a String cannot fail.
-                let _ = write!(into, "%{byte:02X}");
-            }
-        }
-    }
+    into.extend(utf8_percent_encode(text, ESCAPED));
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! Pure. Pairs keep their order, with percent-encoding and `+` decoded. A parameter may have no value (`?stale`), so
 //! presence and value are separate methods; Consul's parameters need both.
 
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use std::borrow::Cow;
 
 use usher_syntax::values::go_bool;
@@ -136,15 +137,22 @@ fn hex(digit: u8) -> Option<u8> {
 
 /// Percent-encodes the characters of a path that a `Location` header cannot hold. Existing escapes stay.
 pub(crate) fn encode_path(path: &str) -> String {
-    let mut encoded = String::with_capacity(path.len());
-    for byte in path.bytes() {
-        if byte.is_ascii_alphanumeric() || b"/-_.~$&+,:;=@!*'()%".contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    encoded
+    const ESCAPED: &AsciiSet = &CONTROLS
+        .add(b' ')
+        .add(b'"')
+        .add(b'#')
+        .add(b'<')
+        .add(b'>')
+        .add(b'?')
+        .add(b'[')
+        .add(b'\\')
+        .add(b']')
+        .add(b'^')
+        .add(b'`')
+        .add(b'{')
+        .add(b'|')
+        .add(b'}');
+    utf8_percent_encode(path, ESCAPED).to_string()
 }
 
 #[cfg(test)]
@@ -194,5 +202,10 @@ mod tests {
         assert_eq!(decode_path("/%z1"), None);
         assert_eq!(decode_path("/%ff"), None);
         assert_eq!(encode_path("/v1/a b/ü%2F"), "/v1/a%20b/%C3%BC%2F");
+    }
+
+    #[test]
+    fn a_location_keeps_its_escapes_and_begins_no_query() {
+        assert_eq!(encode_path("/v1/kv/a%2Fb?c d"), "/v1/kv/a%2Fb%3Fc%20d");
     }
 }

@@ -38,7 +38,7 @@ fn a_refused_key_is_described_and_not_shown() {
     let numbers = secret.bytes().map(|byte| byte.to_string()).collect::<Vec<_>>().join(", ");
     let encrypted = pem.replace(" PRIVATE KEY", " ENCRYPTED PRIVATE KEY");
     let kinds = [
-        (pem.replace('\n', " ").into_bytes(), "insert a line break"),
+        (pem.replace('\n', " ").into_bytes(), "-----END …-----"),
         (encrypted.into_bytes(), "encrypted"),
         (key.serialize_der(), "DER"),
     ];

@@ -418,7 +418,11 @@ fn errors_name_the_file_the_place_and_the_key() {
         ),
         ("e.json", b"{\"data_dir\": ", "failed to parse FILE:1:13: EOF while parsing a value"),
         ("f.hcl", b"a = ", "failed to parse FILE:1:5: expected a value, got the end of the file"),
-        ("g.hcl", b"a = \"\xff\"", "failed to parse FILE: it is not UTF-8: line 1 has the byte 0xFF. Save it as UTF-8"),
+        (
+            "g.hcl",
+            b"a = \"\xff\"",
+            "failed to parse FILE: it is not UTF-8: line 1 has an invalid character. Save it as UTF-8",
+        ),
         ("h.json", b"[]", "failed to parse FILE: 'the top level' expected a map, got a list"),
     ];
     for (name, text, expected) in table {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use usher_client::ApiClient;
-use usher_syntax::{TextEncoding, values::go_uint};
+use usher_syntax::{has_byte_order_mark, values::go_uint};
 
 use super::{KvFlags, cas_index, check_key, too_many_arguments};
 use crate::{
@@ -75,7 +75,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     };
     let mode = write_mode(args)?;
     let value = value(args, word)?;
-    if TextEncoding::from_bom(&value) != TextEncoding::Utf8 {
+    if has_byte_order_mark(&value) {
         out.problem(
             "Note: the value begins with a byte-order mark, as Windows writes it, and is stored as it is. If \
              applications expect plain text, save it as UTF-8 without a mark.",

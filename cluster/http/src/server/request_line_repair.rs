@@ -11,6 +11,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use percent_encoding::{AsciiSet, percent_encode};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use usher_net::tls::FIRST_BYTE;
 
@@ -128,27 +129,16 @@ fn repair(bytes: Vec<u8>) -> Vec<u8> {
     match target {
         Some((first, last, Cow::Owned(target))) => {
             let (before, after) = (bytes.get(..first).unwrap_or_default(), bytes.get(last..).unwrap_or_default());
-            [before, &target, after].concat()
+            [before, target.as_bytes(), after].concat()
         }
         _ => bytes,
     }
 }
 
 /// Escapes characters that Go's parser accepts and hyper's refuses.
-fn escape_target(target: &[u8]) -> Cow<'_, [u8]> {
-    let is_accepted = |byte: &u8| !matches!(byte, b'"' | b'<' | b'>' | b'`' | 0x80..);
-    if target.iter().all(is_accepted) {
-        return Cow::Borrowed(target);
-    }
-    let mut escaped = Vec::with_capacity(target.len() + 32);
-    for byte in target {
-        if is_accepted(byte) {
-            escaped.push(*byte);
-        } else {
-            escaped.extend_from_slice(format!("%{byte:02X}").as_bytes());
-        }
-    }
-    Cow::Owned(escaped)
+fn escape_target(target: &[u8]) -> Cow<'_, str> {
+    const ESCAPED: &AsciiSet = &AsciiSet::EMPTY.add(b'"').add(b'<').add(b'>').add(b'`');
+    percent_encode(target, ESCAPED).into()
 }
 
 #[cfg(test)]

@@ -174,8 +174,8 @@ fn encode_field(field: Field, words: &mut Words<'_, '_>, origin: &[u8], out: &mu
         }
         Field::Hash => {
             let word = words.next("a hash")?;
-            let wrong = || words.error(format!("{:?} is not base32 (0-9, a-v)", lossy(word.text)));
-            string_of(&base32(word.text).ok_or_else(wrong)?, words, out)?;
+            let wrong = |_| words.error(format!("{:?} is not base32 (0-9, a-v)", lossy(word.text)));
+            string_of(&data_encoding::BASE32_DNSSEC.decode(word.text).map_err(wrong)?, words, out)?;
         }
         Field::Base64 => base64(words, out)?,
         Field::Groups(bytes, separator, count) => groups(bytes, separator, count, words, out)?,
@@ -258,22 +258,6 @@ fn base64(words: &mut Words<'_, '_>, out: &mut Vec<u8>) -> Result<(), LineError>
     let data = STANDARD.decode(&text).map_err(|error| words.error(format!("the data is not base64: {error}")))?;
     out.extend(data);
     Ok(())
-}
-
-/// Base32 with the digits 0-9 and a-v, without padding (RFC 4648 section 7).
-fn base32(text: &[u8]) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let mut buffer = 0_u32;
-    let mut bits = 0;
-    for byte in text {
-        buffer = (buffer << 5 | char::from(*byte).to_digit(32)?) & 0xFFFF;
-        bits += 5;
-        if bits >= 8 {
-            bits -= 8;
-            bytes.push(u8::try_from(buffer >> bits & 0xFF).ok()?);
-        }
-    }
-    Some(bytes)
 }
 
 /// `0014:4fff:ff20:ee64` or `00-00-5e-00-53-2a`.

@@ -114,18 +114,9 @@ impl<'w, 't> Words<'w, 't> {
 
     /// Hexadecimal digits.
     pub(super) fn hex(&self, text: &[u8], out: &mut Vec<u8>) -> Result<(), LineError> {
-        let (pairs, rest) = text.as_chunks::<2>();
-        if !rest.is_empty() {
-            return Err(self.error(format!("there are {} hexadecimal digits: a byte has two", text.len())));
-        }
-        let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-        for [high, low] in pairs {
-            let (Some(high), Some(low)) = (digit(*high), digit(*low)) else {
-                let pair = String::from_utf8_lossy(&[*high, *low]).into_owned();
-                return Err(self.error(format!("{pair:?} is not hexadecimal (0-9, a-f)")));
-            };
-            out.push(high << 4 | low);
-        }
+        let wrong =
+            |_| self.error(format!("{:?} is not hexadecimal (pairs of 0-9, a-f)", String::from_utf8_lossy(text)));
+        out.extend(data_encoding::HEXLOWER_PERMISSIVE.decode(text).map_err(wrong)?);
         Ok(())
     }
 }
