@@ -41,6 +41,15 @@ pub fn within<T, E>(limit: Duration, mut look: impl FnMut() -> Result<T, E>) -> 
     }
 }
 
+/// The same as [`eventually`] in a task, which lets others run between the looks.
+pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !condition() {
+        assert!(start.elapsed() < MAX_WAIT, "{what}: not within {MAX_WAIT:?}");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

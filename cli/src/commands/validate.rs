@@ -6,9 +6,10 @@ use serde_json::json;
 use usher_agent as agent;
 use usher_cloud::auto_join;
 use usher_config::{self as config, AgentFlags, SourceContent};
+use usher_syntax::counted;
 
 use super::{CommandError, format::FormatFlags};
-use crate::output::{Output, style::counted};
+use crate::output::Output;
 
 /// Validate configuration files and directories
 ///

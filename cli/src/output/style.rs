@@ -137,17 +137,6 @@ pub(super) fn wants_colours(variable: impl Fn(&str) -> Option<String>) -> bool {
     set("NO_COLOR").is_none() && set("TERM").map_or_else(|| set("WT_SESSION").is_some(), |name| name != "dumb")
 }
 
-/// A number with its noun, which is given in the singular: `1 query`, `2 queries`, `0 failing checks`.
-pub fn counted(number: impl Display, noun: &str) -> String {
-    let number = number.to_string();
-    match noun.strip_suffix('y') {
-        _ if number == "1" => format!("1 {noun}"),
-        Some(stem) if !stem.ends_with(['a', 'e', 'o', 'u']) => format!("{number} {stem}ies"),
-        _ if noun.ends_with(['s', 'x']) || noun.ends_with("ch") => format!("{number} {noun}es"),
-        _ => format!("{number} {noun}s"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -175,12 +164,5 @@ mod tests {
             let variable = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
             assert_eq!(wants_colours(variable), expected, "{variables:?}");
         }
-    }
-
-    #[test]
-    fn nouns_follow_their_number() {
-        let table = [(1, "query"), (2, "query"), (0, "key"), (3, "address"), (11, "failing check")];
-        let expected = ["1 query", "2 queries", "0 keys", "3 addresses", "11 failing checks"];
-        assert_eq!(table.map(|(number, noun)| counted(number, noun)), expected);
     }
 }

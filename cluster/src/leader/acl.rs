@@ -53,11 +53,6 @@ pub(super) async fn maintain_acl(context: &LeaderContext) {
     }
 }
 
-/// The time in milliseconds since 1970.
-fn now() -> u64 {
-    clock::unix_millis()
-}
-
 /// Writes the default records once every server knows ACL commands, and again after a snapshot was restored.
 async fn initialize_acl(context: &LeaderContext) {
     let mut members = context.node.members.clone();
@@ -136,7 +131,7 @@ fn missing_tokens(options: &AclOptions, state: &CatalogState, lost: &[Secret]) -
 
 /// The default records, with those tokens of the configuration that are `missing`.
 fn acl_defaults(options: &AclOptions, missing: &[Secret]) -> AclDefaults {
-    let now = now();
+    let now = clock::unix_millis();
     let management = options.initial_management.clone().map(AclToken::first);
     let tokens = management.into_iter().chain(options.agents.clone().map(AclToken::shared_by_agents));
     let tokens = tokens.filter(|token| missing.contains(&token.secret));
@@ -149,7 +144,7 @@ async fn reap_expired_tokens(context: &LeaderContext) {
     let mut pauses = RETRY_PAUSES;
     loop {
         let mut changed = context.node.catalog.watch(Topic::Acl);
-        let now = now();
+        let now = clock::unix_millis();
         let state = context.node.catalog.state();
         let ended: Vec<Uuid> =
             state.token_expiries().take_while(|(until, _)| *until <= now).map(|(_, accessor)| accessor).collect();
@@ -246,7 +241,7 @@ impl Drop for ReplicationGuard<'_> {
 fn note(report: &AclReplicationReport, outcome: Result<u64, DutyError>) {
     let mut report = report.0.lock();
     match outcome {
-        Ok(index) => (report.index, report.succeeded) = (index, Some(now())),
+        Ok(index) => (report.index, report.succeeded) = (index, Some(clock::unix_millis())),
         Err(error) => {
             let error = error.to_string();
             if report.error != error || report.succeeded > report.failed {
@@ -255,7 +250,7 @@ fn note(report: &AclReplicationReport, outcome: Result<u64, DutyError>) {
                     "cannot replicate ACLs from the primary datacenter"
                 );
             }
-            (report.error, report.failed) = (error, Some(now()));
+            (report.error, report.failed) = (error, Some(clock::unix_millis()));
         }
     }
 }

@@ -1,7 +1,5 @@
 //! Requests with a TSIG signature: verified before they are handled, and their responses signed.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use hickory_proto::ProtoError;
 use hickory_server::server::Request;
 use usher_dns_core::{
@@ -10,6 +8,7 @@ use usher_dns_core::{
     whole_request,
     wire::request::DnsRequest,
 };
+use usher_platform::clock::unix_seconds;
 
 use super::server_state::DnsServerState;
 
@@ -64,9 +63,4 @@ impl VerifiedRequest {
             signer.sign(reply, unix_seconds());
         }
     }
-}
-
-/// The current time in seconds since 1970.
-pub(super) fn unix_seconds() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }

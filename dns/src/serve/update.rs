@@ -27,10 +27,11 @@ use usher_dns_core::{
     update_effect::{self, answered_records},
     wire::{count_additional_record, qname::QName, rcode},
 };
+use usher_platform::clock::unix_seconds;
 
 use super::{
     server_state::DnsServerState,
-    signed_request::{VerifiedRequest, unix_seconds},
+    signed_request::VerifiedRequest,
     update_route::{UpdateForwarder, UpdateRoute, UpdateWriter},
 };
 

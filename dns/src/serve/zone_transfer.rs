@@ -11,12 +11,10 @@ use usher_dns_core::{
     },
     zone_transfer,
 };
+use usher_platform::clock::unix_seconds;
 
 use super::{
-    async_lookup::failure_reply,
-    pipeline::ClientQuery,
-    server_state::DnsServerState,
-    signed_request::{VerifiedRequest, unix_seconds},
+    async_lookup::failure_reply, pipeline::ClientQuery, server_state::DnsServerState, signed_request::VerifiedRequest,
 };
 
 /// The messages of a transfer. They hold its permit.

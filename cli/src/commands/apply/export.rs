@@ -4,6 +4,7 @@ use std::{fs, io, path::Path, process::ExitCode};
 
 use usher_client::ClientError;
 use usher_model::permission::PermissionDenied;
+use usher_syntax::counted;
 
 use super::{
     cluster::{ACLS_DISABLED, Cluster},
@@ -11,10 +12,7 @@ use super::{
     kinds::KINDS,
     object::{DeclaredObjects, Owner, StoredObject, StoredObjects},
 };
-use crate::{
-    commands::CommandError,
-    output::{Output, style::counted},
-};
+use crate::{commands::CommandError, output::Output};
 
 pub(super) async fn run(directory: &Path, cluster: &Cluster<'_>, out: &mut Output) -> Result<ExitCode, CommandError> {
     let stored = read_permitted(cluster, out).await?;

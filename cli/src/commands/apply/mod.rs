@@ -22,6 +22,7 @@ mod render;
 use std::{path::PathBuf, process::ExitCode};
 
 use usher_client::{ApiClient, flags::ClusterFlags};
+use usher_syntax::counted;
 
 use self::{
     cluster::Cluster,
@@ -29,7 +30,7 @@ use self::{
     plan::{Change, Plan, Step},
 };
 use super::CommandError;
-use crate::output::{Output, style::counted};
+use crate::output::Output;
 
 /// Exit status of `-dry-run` if the cluster differs from the files.
 const DRIFT: u8 = 2;

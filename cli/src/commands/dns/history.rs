@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use usher_client::{ApiClient, flags::HttpFlags};
 use usher_model::api::{ChangeView, ClientStatsView, NameHistoryView};
+use usher_syntax::counted;
 
 use crate::{
     commands::{
@@ -13,7 +14,7 @@ use crate::{
     output::{
         Output,
         fitted_table::fit_table,
-        style::{StyledText, TextStyle, counted, paint_state},
+        style::{StyledText, TextStyle, paint_state},
     },
 };
 

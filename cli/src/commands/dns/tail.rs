@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
-use usher_client::{ApiClient, ClientError, flags::HttpFlags};
+use usher_client::{ApiClient, flags::HttpFlags};
 use usher_model::api::{AnsweredQueryView, TailEvent};
+use usher_syntax::counted;
 
 use crate::{
     commands::{
@@ -12,7 +13,7 @@ use crate::{
     },
     output::{
         Output,
-        style::{StyledText, TextStyle, counted},
+        style::{StyledText, TextStyle},
     },
 };
 

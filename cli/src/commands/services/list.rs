@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use usher_client::{ApiClient, flags::ClusterFlags};
 use usher_model::api::{InstanceReport, InstanceStatus, StatusSource};
+use usher_syntax::counted;
 use usher_syntax::one_line;
 
 use super::details;
@@ -17,7 +18,7 @@ use crate::{
     output::{
         Output,
         fitted_table::{fit_table, labelled},
-        style::{StyledText, TextStyle, counted, paint_state},
+        style::{StyledText, TextStyle, paint_state},
     },
 };
 

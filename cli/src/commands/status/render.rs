@@ -3,11 +3,12 @@
 use usher_model::api::{
     HealthCounts, ProblemKind, ProblemSeverity, ProblemView, StatusReport, StatusSource, parse_time,
 };
+use usher_syntax::counted;
 use usher_syntax::one_line;
 
 use crate::output::{
     fitted_table::labelled,
-    style::{StyledText, TextStyle, counted},
+    style::{StyledText, TextStyle},
 };
 
 /// Width of the first column, which has labels and severities.

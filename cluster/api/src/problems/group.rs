@@ -11,12 +11,13 @@ use usher_model::{
     cause::CheckCause,
 };
 use usher_platform::conditions::ConditionKind;
+use usher_syntax::counted;
 
 use super::{
     condition_text,
     facts::ClusterFacts,
     timeline::FLAP_WINDOW,
-    wording::{by_number, command, counted, listed},
+    wording::{by_number, command, listed},
 };
 
 /// Services, nodes and instances that a problem names, each. The others are only counted.

@@ -11,13 +11,14 @@ use usher_model::{
 };
 use usher_platform::conditions::ConditionKind;
 use usher_raft::RaftPeer;
+use usher_syntax::counted;
 use usher_syntax::shortened;
 
 use super::{
     conditions::explains_lag,
     facts::{ClusterFacts, RaftFacts},
     group::ProblemGroups,
-    wording::{by_number, counted},
+    wording::by_number,
 };
 
 /// Characters of the error of a call to a server.

@@ -9,6 +9,7 @@ use usher_model::{
         StatusReport,
     },
 };
+use usher_syntax::counted;
 
 use super::{
     diagnosis::{InstanceFault, alias_fault, effective_status},
@@ -16,7 +17,7 @@ use super::{
     group::ProblemGroups,
     hosts::HostTable,
     timeline::ServiceTimeline,
-    wording::{by_number, counted},
+    wording::by_number,
 };
 
 /// Counts a service and its instances in the report, and adds their problems. Only what the caller may read counts.

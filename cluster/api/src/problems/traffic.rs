@@ -5,8 +5,9 @@ use usher_model::{
     HealthStatus,
     api::{ProblemKind, ProblemSeverity},
 };
+use usher_syntax::counted;
 
-use super::{facts::JudgedService, group::ProblemGroups, wording::counted};
+use super::{facts::JudgedService, group::ProblemGroups};
 
 /// Multiple of an even part of the traffic from which an instance counts as overloaded.
 const OVERLOAD_FACTOR: f64 = 4.0;

@@ -9,11 +9,6 @@ const MAX_NAME_CHARS: usize = 64;
 /// Bytes of a name in a command; a name of DNS has no more.
 const MAX_ARGUMENT_BYTES: usize = 255;
 
-/// A number with a noun that has a regular plural.
-pub(super) fn counted(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", by_number(number, "", "s"))
-}
-
 pub(super) fn by_number<'w>(number: usize, singular: &'w str, plural: &'w str) -> &'w str {
     if number == 1 { singular } else { plural }
 }

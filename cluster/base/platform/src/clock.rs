@@ -21,6 +21,11 @@ pub fn unix_time() -> Duration {
     since_1970(now())
 }
 
+/// [`unix_time`] in seconds.
+pub fn unix_seconds() -> u64 {
+    unix_time().as_secs()
+}
+
 /// [`unix_time`] in milliseconds.
 pub fn unix_millis() -> u64 {
     u64::try_from(unix_time().as_millis()).unwrap_or(u64::MAX)

@@ -12,6 +12,6 @@ mod text;
 pub mod values;
 
 pub use self::text::{
-    TextDecodeError, decode_text, decode_text_lossy, has_byte_order_mark, hex, one_line, program_name, shortened,
-    without_line_ends,
+    TextDecodeError, counted, decode_text, decode_text_lossy, has_byte_order_mark, hex, one_line, program_name,
+    shortened, without_line_ends,
 };

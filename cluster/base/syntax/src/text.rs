@@ -1,5 +1,7 @@
 //! Text as people save it, and as messages show it. Pure.
 
+use std::fmt::Display;
+
 /// The file is neither UTF-8, nor UTF-16 with a byte-order mark.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it is not UTF-8: line {line} has an invalid character. Save it as UTF-8")]
@@ -49,6 +51,17 @@ pub fn shortened(text: &str, max_chars: usize) -> String {
     format!("{start}…{end}")
 }
 
+/// A number with its noun, which is given in the singular: `1 query`, `2 queries`, `0 failing checks`.
+pub fn counted(number: impl Display, noun: &str) -> String {
+    let number = number.to_string();
+    match noun.strip_suffix('y') {
+        _ if number == "1" => format!("1 {noun}"),
+        Some(stem) if !stem.ends_with(['a', 'e', 'o', 'u']) => format!("{number} {stem}ies"),
+        _ if noun.ends_with(['s', 'x']) || noun.ends_with("ch") => format!("{number} {noun}es"),
+        _ => format!("{number} {noun}s"),
+    }
+}
+
 /// Base64 without the line ends that `base64 FILE` and MIME write, which Go ignores as well.
 pub fn without_line_ends(text: &str) -> String {
     text.replace(['\r', '\n'], "")
@@ -96,6 +109,13 @@ mod tests {
         assert_eq!(latin.to_string(), "it is not UTF-8: line 2 has an invalid character. Save it as UTF-8");
         assert_eq!(decode_text(b"\xFF\xFEa"), Err(TextDecodeError { line: 1 }));
         assert_eq!(decode_text(b"\xFF\xFE\x00\xD8a\x00"), Err(TextDecodeError { line: 1 }), "half a pair");
+    }
+
+    #[test]
+    fn nouns_follow_their_number() {
+        let table = [(1, "query"), (2, "query"), (0, "key"), (3, "address"), (11, "failing check")];
+        let expected = ["1 query", "2 queries", "0 keys", "3 addresses", "11 failing checks"];
+        assert_eq!(table.map(|(number, noun)| counted(number, noun)), expected);
     }
 
     #[test]

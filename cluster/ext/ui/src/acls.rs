@@ -15,6 +15,7 @@ use usher_model::{
     api::format_time,
     permission::{Permission, Resource},
 };
+use usher_syntax::counted;
 use uuid::Uuid;
 
 use super::{
@@ -58,7 +59,7 @@ fn tokens(state: &CatalogState, query: &ListQuery<'_>) -> Html {
     };
     html! {
         section.card {
-            div.head { h2 { (widgets::counted(all, "token")) } (widgets::filter_form(Some(("Name or accessor ID", query.filter)), "", &[])) }
+            div.head { h2 { (counted(all, "token")) } (widgets::filter_form(Some(("Name or accessor ID", query.filter)), "", &[])) }
             div.stacks { (widgets::table("Tokens", &widgets::columns(&["Token", "Grants", "Created", "Expires"]), &body)) }
             (query.pager(tokens.len()))
         }

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use maud::{Html, html};
 use usher_model::api::{ChangeView, RecordedState};
+use usher_syntax::counted;
 
 use super::{frame::Site, time, widgets};
 
@@ -23,7 +24,7 @@ pub(super) fn table(site: &Site<'_>, since: &str, changes: &[ChangeView]) -> Htm
             (rows(site, "Changes", newest))
             @if !earlier.is_empty() {
                 details.more {
-                    summary { (widgets::counted(earlier.len(), "earlier change")) }
+                    summary { (counted(earlier.len(), "earlier change")) }
                     (rows(site, "Earlier changes", earlier))
                 }
             }

@@ -2,6 +2,7 @@
 
 use maud::{Html, html};
 use usher_model::api::ClientsView;
+use usher_syntax::counted;
 
 use super::{chart::ChartWindow, frame::Site, time, widgets};
 
@@ -32,7 +33,7 @@ pub(super) fn card(site: &Site<'_>, window: ChartWindow, clients: &ClientsView) 
         }
         p.quiet { (clients.coverage.describe()) }
     };
-    let remark = match (widgets::counted(clients.questions, "DNS query"), clients.failed) {
+    let remark = match (counted(clients.questions, "DNS query"), clients.failed) {
         _ if clients.questions == 0 => String::new(),
         (queries, 0) => queries,
         (queries, failed) => format!("{queries}, {failed} failed"),

@@ -9,6 +9,7 @@ use usher_model::{
     api::ForwardReport,
     permission::{Permission, Resource},
 };
+use usher_syntax::counted;
 
 use super::{
     frame::{Site, UiSection},
@@ -47,7 +48,7 @@ fn section(site: &Site<'_>, forward: &ForwardReport, domain: &str) -> Html {
             }
             @if !forward.instances.is_empty() { (instances_table(forward)) }
             @if forward.refused > 0 {
-                p { (widgets::counted(forward.refused, "connection")) " refused, the last because " (forward.last_refusal) "." }
+                p { (counted(forward.refused, "connection")) " refused, the last because " (forward.last_refusal) "." }
             }
             @if !forward.clients.is_empty() { (clients_table(forward)) }
         }

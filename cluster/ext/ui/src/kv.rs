@@ -8,6 +8,7 @@ use usher_http::{
     reply::{ApiError, Reply},
 };
 use usher_model::permission::{Permission, PermissionDenied, Resource};
+use usher_syntax::counted;
 
 use super::{
     actions::is_permitted,
@@ -59,7 +60,7 @@ pub(super) fn folder(cx: &RequestContext, site: &Site<'_>, state: &CatalogState,
         @if !path.is_empty() { (breadcrumbs(site, path)) }
         section.card {
             div.head {
-                h2 { @if query.filter.is_empty() { "In this folder" } @else { (widgets::counted(names.len(), "matching key")) " in and below this folder" } }
+                h2 { @if query.filter.is_empty() { "In this folder" } @else { (counted(names.len(), "matching key")) " in and below this folder" } }
                 (widgets::filter_form(Some(("Part of a key", query.filter)), "", &[]))
             }
             @match &permitted {
@@ -80,7 +81,7 @@ pub(super) fn folder(cx: &RequestContext, site: &Site<'_>, state: &CatalogState,
                                     span.tag { (role.label()) }
                                     @if let [holder] = role.holders() { span.quiet { (describe_session(cx, state, holder)) } }
                                 }
-                                span.quiet { (widgets::counted(pair.value.len(), "byte")) }
+                                span.quiet { (counted(pair.value.len(), "byte")) }
                             }
                         }
                     }

@@ -6,13 +6,13 @@ use maud::{Html, html};
 use usher_catalog::{CatalogState, kv::KvPair};
 use usher_http::context::RequestContext;
 use usher_model::permission::{Permission, Resource};
+use usher_syntax::counted;
 
 use super::{
     actions::is_permitted,
     frame::Site,
     locks::{LockRole, describe_session},
     page_paths::segment,
-    widgets,
 };
 
 /// Holders that the warning before a removal names.
@@ -110,7 +110,7 @@ fn removal_effect<'p>(
         count += 1;
         holders.extend(LockRole::of(cx, state, pair).iter().flat_map(LockRole::holders).copied());
     }
-    let effect = format!("This removes {}, which cannot be undone.", widgets::counted(count, "key"));
+    let effect = format!("This removes {}, which cannot be undone.", counted(count, "key"));
     let mut names: Vec<_> = holders.iter().take(MAX_HOLDERS).map(|id| describe_session(cx, state, id)).collect();
     names.extend((holders.len() > MAX_HOLDERS).then(|| format!("{} more", holders.len() - MAX_HOLDERS)));
     match names.join(", ") {

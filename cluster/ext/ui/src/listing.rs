@@ -2,8 +2,7 @@
 
 use maud::{Html, html};
 use usher_http::context::RequestContext;
-
-use super::widgets;
+use usher_syntax::counted;
 
 /// The part of a list that a request asks for.
 pub(super) struct ListQuery<'a> {
@@ -65,7 +64,7 @@ impl<'a> ListQuery<'a> {
 
     /// The number of all things, after that of the matches if the list is filtered.
     pub(super) fn heading(&self, matches: usize, all: usize, noun: &str) -> String {
-        let all = widgets::counted(all, noun);
+        let all = counted(all, noun);
         if self.words.is_empty() && self.status.is_empty() { all } else { format!("{matches} of {all}") }
     }
 

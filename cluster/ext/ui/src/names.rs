@@ -19,6 +19,7 @@ use usher_model::{
     },
     permission::{Permission, Resource},
 };
+use usher_syntax::counted;
 
 use super::{
     actions::is_permitted,
@@ -193,7 +194,7 @@ fn explained(site: &Site<'_>, explanation: &Explanation, changes: &[ChangeView])
     };
     let head = widgets::columns(&["State", "Instance", "In DNS", "Reason", "Last change"]);
     html! {
-        (widgets::card("Answer of this agent", &widgets::counted(explanation.size, "byte"), &html! {
+        (widgets::card("Answer of this agent", &counted(explanation.size, "byte"), &html! {
             pre {
                 @if let Some((head, records)) = explanation.reply.split_first() {
                     (plain_head(head)) "\n" @for line in records { (line) "\n" }

@@ -10,6 +10,7 @@ use usher_http::{
     reply::{ApiError, Reply},
 };
 use usher_model::permission::{Permission, Resource};
+use usher_syntax::counted;
 
 use super::{
     frame::{self, Site, UiSection},
@@ -63,15 +64,15 @@ pub(super) fn view(
     let tolerance = match health.as_ref().map(|health| health.failure_tolerance) {
         None => String::new(),
         Some(0) => "The cluster loses its quorum if a server fails.".to_owned(),
-        Some(servers) => format!("{} can fail without an interruption.", widgets::counted(servers, "server")),
+        Some(servers) => format!("{} can fail without an interruption.", counted(servers, "server")),
     };
     let content = html! {
         (widgets::card("Servers", &tolerance, &widgets::table("Servers", &head, &body)))
         (agents(cx, site, members, &hosts, datacenter.agent().pools().gossip_keys()))
         p.quiet {
-            "The catalog has " (widgets::counted(state.node_entries().count(), "node")) ", "
-            (widgets::counted(state.service_count(), "service")) " and "
-            (widgets::counted(state.key_count(), "key")) ", at log index " (state.applied_index()) "."
+            "The catalog has " (counted(state.node_entries().count(), "node")) ", "
+            (counted(state.service_count(), "service")) " and "
+            (counted(state.key_count(), "key")) ", at log index " (state.applied_index()) "."
         }
     };
     Ok(site.page(UiSection::Overview, "Cluster", &content))

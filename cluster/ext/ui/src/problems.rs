@@ -2,6 +2,7 @@
 
 use maud::{Html, html};
 use usher_model::api::{ProblemKind, ProblemSeverity, ProblemView, StatusReport, StatusVerdict, parse_time};
+use usher_syntax::counted;
 
 use super::{frame::Site, time, widgets};
 
@@ -30,7 +31,7 @@ pub(super) fn card(site: &Site<'_>, report: &StatusReport) -> Html {
                     h2 { (widgets::marked(state, "Status unknown")) }
                     span.quiet { "it needs a token with node:read and service:read" }
                 } @else {
-                    h2 { (widgets::marked(state, &widgets::counted(critical + warning + report.omitted, "problem"))) }
+                    h2 { (widgets::marked(state, &counted(critical + warning + report.omitted, "problem"))) }
                     span.quiet.extra { "grouped by cause, as in " code { "usher status" } }
                 }
             }

@@ -11,6 +11,7 @@ use usher_model::{
     discoverability::{DottedNames, name_problem},
     permission::{Permission, Resource},
 };
+use usher_syntax::counted;
 
 use super::{
     actions::is_permitted,
@@ -79,7 +80,7 @@ fn name(cx: &RequestContext, site: &Site<'_>, query: &PreparedQuery, is_readable
 
 /// The datacenters in the order in which they are tried.
 fn failover(QueryFailover { nearest, datacenters, .. }: &QueryFailover) -> String {
-    let nearest = (*nearest > 0).then(|| format!("the nearest {}", widgets::counted(nearest, "datacenter")));
+    let nearest = (*nearest > 0).then(|| format!("the nearest {}", counted(nearest, "datacenter")));
     let all: Vec<_> = nearest.iter().chain(datacenters).map(String::as_str).collect();
     if all.is_empty() { "none".to_owned() } else { all.join(", then ") }
 }

@@ -25,6 +25,7 @@ use usher_model::{
     permission::{Permission, Resource},
 };
 use usher_rpc::query_reports::QuerySubject;
+use usher_syntax::counted;
 
 use super::{
     actions::{self, Actions, ServiceSupply},
@@ -152,7 +153,7 @@ fn instances(
         @for traffic in &report.traffic { p.notice { "This service follows the " (traffic) "." } }
         section.card data-key="instances" {
             div.head {
-                h2 { (widgets::counted(counts.total(), "instance")) }
+                h2 { (counted(counts.total(), "instance")) }
                 @for (state, count) in counts.exceptions() { (widgets::state_count(state, count)) }
                 @if counts.total() >= MIN_FILTERED || instances.len() < counts.total() {
                     (widgets::filter_form(Some(("ID, node, address or tag", query.filter)), query.status, &["critical", "warning", "maintenance", "passing"]))

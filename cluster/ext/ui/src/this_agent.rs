@@ -15,6 +15,7 @@ use usher_http::{
     response,
 };
 use usher_model::Check;
+use usher_syntax::counted;
 
 use super::{
     dns_view,
@@ -126,7 +127,7 @@ fn known_services(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog) ->
     let head = widgets::columns(&["State", "Service", "Healthy instances", "Note"]);
     html! {
         div.head {
-            span { (widgets::counted(rows.len(), "service")) }
+            span { (counted(rows.len(), "service")) }
             (widgets::filter_form(Some(("Name", query.filter)), "", &[]))
         }
         @if !rows.is_empty() { div.stacks { (widgets::table("Services in the cache", &head, &body)) } }

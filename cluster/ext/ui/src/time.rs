@@ -4,8 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use maud::{Html, html};
 use usher_model::api::{format_time, parse_time};
-
-use super::widgets::counted;
+use usher_syntax::counted;
 
 /// A duration in words. The coarse units keep a live page from changing all the time.
 fn words(time: Duration) -> String {

@@ -12,15 +12,6 @@ use usher_model::{Check, HealthStatus, Node};
 const MAX_TAGS: usize = 4;
 const MAX_TAG_BYTES: usize = 32;
 
-/// A number with its noun, which is given in the singular.
-pub(super) fn counted<N: Display>(number: N, noun: &str) -> String {
-    match (number.to_string(), noun.strip_suffix("ry")) {
-        (one, _) if one == "1" => format!("1 {noun}"),
-        (number, Some(stem)) => format!("{number} {stem}ries"),
-        (number, None) => format!("{number} {noun}s"),
-    }
-}
-
 /// The class that gives a state its shape and colour.
 pub(super) fn tone(state: &str) -> &'static str {
     match state {
@@ -193,11 +184,6 @@ pub(super) fn endpoint_text(address: &str, port: impl Display) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn nouns_follow_their_number() {
-        assert_eq!([counted(1, "query"), counted(0, "query"), counted(2, "key")], ["1 query", "0 queries", "2 keys"]);
-    }
 
     #[test]
     fn the_reason_is_that_of_the_first_of_the_worst_checks() {

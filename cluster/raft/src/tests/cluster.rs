@@ -15,6 +15,7 @@ use usher_platform::{
     net::{TcpListener, TcpStream},
     tasks::TaskSet,
 };
+pub(super) use usher_tests::poll::until;
 
 use super::*;
 
@@ -108,15 +109,6 @@ impl Host {
 
     pub(super) fn consensus(&self) -> &Consensus {
         &self.server.consensus
-    }
-}
-
-/// Polls until `condition` holds.
-pub(super) async fn until(description: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + HOLD;
-    while !condition() {
-        assert!(Instant::now() < deadline, "never: {description}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 

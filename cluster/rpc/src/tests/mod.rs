@@ -43,6 +43,7 @@ use usher_platform::{
     tasks::TaskSet,
 };
 use usher_raft::Consensus;
+use usher_tests::poll::until;
 use usher_tests::size::small_or_full;
 
 use super::{
@@ -254,14 +255,6 @@ impl Served {
 
 fn api(uri: &str, body: Vec<u8>) -> RpcRequest {
     RpcRequest::api(ApiRequest { uri: uri.to_owned(), body, ..ApiRequest::default() })
-}
-
-async fn until(description: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + DEADLINE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "never: {description}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
 }
 
 /// Waits until the server closes the connection.

@@ -24,6 +24,7 @@ use tokio::{
 use usher_catalog::{Catalog, ChangeSet};
 use usher_dns::serve::DnsServer;
 use usher_dns_core::policy::DnsPolicy;
+use usher_tests::poll::until;
 
 use crate::{
     common::{DnsFixture, query, render, service},
@@ -132,14 +133,6 @@ fn www(ttl: u32) -> String {
 
 fn with_edns(ttl: u32) -> String {
     www(ttl).replace("ra\n", "ra opt\n")
-}
-
-async fn until(description: &str, condition: impl Fn() -> bool) {
-    let end = Instant::now() + MAX_TEST_WAIT;
-    while !condition() {
-        assert!(Instant::now() < end, "{description}");
-        tokio::task::yield_now().await;
-    }
 }
 
 #[tokio::test]

@@ -8,8 +8,9 @@ use usher_http::{
     warnings,
 };
 use usher_model::api::FailOpenView;
+use usher_platform::clock::unix_seconds;
 
-use super::service_rules::{self, judge_service, unix_seconds};
+use super::service_rules::{self, judge_service};
 
 /// `GET /v1/catalog/fail-open`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {

@@ -23,7 +23,7 @@ pub(super) async fn ensure_consistency(cx: &RequestContext) -> Result<(), ApiErr
 
 /// The rules in force that the caller may read, by their patterns.
 pub(super) fn readable<'r, R: ServiceRule>(cx: &RequestContext, rules: impl Iterator<Item = &'r R>) -> Vec<&'r R> {
-    let now = unix_seconds();
+    let now = clock::unix_seconds();
     let is_readable = |pattern| cx.may_read_item(&ItemPermission::service(prefix_of(pattern).unwrap_or(pattern)));
     let mut rules: Vec<_> = rules.filter(|rule| rule.is_in_force(now) && is_readable(rule.pattern())).collect();
     rules.sort_by_key(|rule| rule.pattern());
@@ -40,7 +40,7 @@ pub(super) fn end_after<R: ServiceRule>(time: i64) -> Result<Option<u64>, ApiErr
         return Err(invalid::<R>("For must not be negative"));
     }
     let seconds = duration::from_nanos(time).as_millis().div_ceil(1000);
-    Ok(u64::try_from(seconds).ok().filter(|seconds| *seconds > 0).map(|seconds| unix_seconds() + seconds))
+    Ok(u64::try_from(seconds).ok().filter(|seconds| *seconds > 0).map(|seconds| clock::unix_seconds() + seconds))
 }
 
 pub(super) fn invalid<R: ServiceRule>(reason: &str) -> ApiError {
@@ -79,10 +79,6 @@ pub fn judge_service<'s>(options: &Options, state: &'s CatalogState, entry: &Ser
         &[],
         entry.instances.iter().map(AsRef::as_ref),
         options.dns_criteria,
-        unix_seconds(),
+        clock::unix_seconds(),
     )
-}
-
-pub(super) fn unix_seconds() -> u64 {
-    clock::unix_time().as_secs()
 }

@@ -16,10 +16,11 @@ use usher_http::{
     reply::{ApiError, Reply},
 };
 use usher_model::permission::PermissionDenied;
+use usher_platform::clock::unix_millis;
 use usher_telemetry::audit::AuditCaller;
 use uuid::Uuid;
 
-use super::{auth_methods::parse_config, bound_names, issuer_keys, links, not_found, now, views};
+use super::{auth_methods::parse_config, bound_names, issuer_keys, links, not_found, views};
 use crate::jwt::{self, Claims, JwtConfig, JwtError};
 
 /// `POST /v1/acl/login`.
@@ -41,7 +42,7 @@ pub(crate) async fn login(cx: RequestContext) -> Result<Reply, ApiError> {
     })?;
     cx.access.name_object(format_args!("subject {:?} of auth method {name:?}", claims.subject));
     let token = apply_binding_rules(&state, &method, &config, &claims, datacenter.name())?;
-    let created = now();
+    let created = unix_millis();
     let description = match meta.is_empty() {
         true => "token created via login".to_owned(),
         false => format!("token created via login: {}", serde_json::json!(meta)),

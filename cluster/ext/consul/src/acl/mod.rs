@@ -31,7 +31,6 @@ use usher_http::{
     forward, list_read, query,
     reply::{ApiError, QueryMeta, Reply},
 };
-use usher_platform::clock;
 use uuid::Uuid;
 
 pub use self::views::{HIDDEN, policy_hash};
@@ -114,12 +113,6 @@ fn check_name(name: &str, kind: &str) -> Result<(), ApiError> {
 /// Terraform creates an object again only if the text has Consul's words.
 fn not_found(kind: &str, name: &str) -> ApiError {
     ApiError::new(StatusCode::NOT_FOUND, format!("There is no {kind} {name:?}: ACL not found"))
-}
-
-/// The current time in milliseconds since 1970.
-pub(crate) fn now() -> u64 {
-    let since = clock::unix_time();
-    milliseconds(since)
 }
 
 fn milliseconds(duration: Duration) -> u64 {

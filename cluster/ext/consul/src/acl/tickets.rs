@@ -10,10 +10,11 @@ use usher_http::{
     reply::{ApiError, Reply},
 };
 use usher_model::api::{TicketEntry, TicketView};
+use usher_platform::clock::unix_millis;
 use usher_syntax::duration;
 use uuid::Uuid;
 
-use super::{links, milliseconds, now, views};
+use super::{links, milliseconds, views};
 
 /// Lifetime of a ticket without one of its own.
 const DEFAULT_LIFETIME: Duration = Duration::from_hours(1);
@@ -37,7 +38,7 @@ pub(crate) async fn create(cx: AgentContext) -> Result<Reply, ApiError> {
     let secret = Secret::new(Uuid::new_v4().to_string());
     let ticket = cx.api.agent.secrets().join_ticket(secret.clone()).map_err(ApiError::bad_request)?;
     let datacenter = cx.datacenter()?;
-    let created = now();
+    let created = unix_millis();
     let until = created + milliseconds(lifetime);
     let token = AclToken {
         accessor: Uuid::new_v4(),

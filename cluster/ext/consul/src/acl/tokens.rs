@@ -17,13 +17,14 @@ use usher_model::{
     ServiceName,
     permission::{Permission, Resource},
 };
+use usher_platform::clock::unix_millis;
 use usher_syntax::duration;
 use uuid::Uuid;
 
 use super::{
     forward_to_primary,
     links::{AclLinks, ResolvedLinks},
-    milliseconds, not_found, now,
+    milliseconds, not_found,
     object::{self, AclObject},
     parse_id, views,
 };
@@ -173,7 +174,7 @@ pub(crate) async fn create(cx: RequestContext) -> Result<Reply, ApiError> {
         return Ok(reply);
     }
     let datacenter = cx.datacenter()?;
-    let created = now();
+    let created = unix_millis();
     let accessor = parse_or_new_id(&given.accessor, "AccessorID")?;
     let secret = Secret::new(parse_or_new_id(&given.secret, "SecretID")?.to_string());
     let until = expiration(given.ttl, given.expiration_time, created)?;
@@ -272,7 +273,7 @@ async fn clone_token(cx: &RequestContext, accessor: Uuid) -> Result<Reply, ApiEr
         accessor: Uuid::new_v4(),
         secret: Secret::new(Uuid::new_v4().to_string()),
         description,
-        created: now(),
+        created: unix_millis(),
         ..AclToken::clone(&known)
     };
     let accessor = copy.accessor;
@@ -336,7 +337,7 @@ pub(crate) async fn bootstrap(cx: RequestContext) -> Result<Reply, ApiError> {
         secret: Secret::new(parse_or_new_id(&secret, "BootstrapSecret")?.to_string()),
         description: "Bootstrap Token (Global Management)".to_owned(),
         policies: vec![usher_catalog::acl::AclPolicy::MANAGEMENT],
-        created: now(),
+        created: unix_millis(),
         ..AclToken::default()
     };
     let accessor = token.accessor;
