@@ -20,9 +20,10 @@ pub struct DnsCriteria {
 type HealthTest = fn(&ServiceInstance) -> bool;
 
 impl DnsCriteria {
-    /// [`ServiceVerdict::has_healthy_instance`], which stops at the first one.
+    /// [`ServiceVerdict::has_healthy_instance`], without judging the instances.
     pub fn has_healthy_instance(self, entry: &ServiceEntry) -> bool {
-        entry.non_critical().iter().any(|instance| self.health_test()(instance) && instance.has_usable_address())
+        let healthy = if self.only_passing { entry.passing() } else { entry.non_critical() };
+        healthy.has_usable_address()
     }
 
     fn health_test(self) -> HealthTest {

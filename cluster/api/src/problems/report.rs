@@ -1,17 +1,18 @@
 //! The one function from the facts of a datacenter to its summary and its problems. Pure.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use usher_catalog::{NodeEntry, ServiceEntry};
 use usher_cluster::agent::is_only_restored;
 use usher_model::{
-    HealthStatus, INVALID_DEFINITIONS, NODE_MAINTENANCE_ID, ServiceName,
+    AnyCase, HealthStatus, INVALID_DEFINITIONS, NODE_MAINTENANCE_ID, ServiceName,
     api::{
         ProblemKind,
         ProblemSeverity::{Critical, Notice, Warning},
         ProblemView, StatusReport,
     },
     cause::CheckCause,
+    registrar::{CLUSTER_NODE_PREFIX, RegistrarState},
 };
 use usher_syntax::shortened;
 
@@ -35,13 +36,20 @@ pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
 }
 
 /// The critical problems, each with the names that metrics have for it. Only a service that is down, or one of whose names
-/// has failed, can be part of one.
+/// has failed, can be part of one, and only a node of such a service or of a registrar.
 pub(super) fn find_critical(facts: &ClusterFacts<'_>) -> Vec<(ProblemView, Vec<String>)> {
     let has_failed_name = |entry: &ServiceEntry| facts.failed_names.contains_key(&ServiceName::from(entry.name()));
     let is_suspect = |entry: &ServiceEntry| {
         !facts.dns_criteria.has_healthy_instance(entry) || !facts.failed_names.is_empty() && has_failed_name(entry)
     };
-    let (report, labels) = examine(facts, facts.state.select_services(is_suspect), facts.state.node_entries());
+    let services = facts.state.select_services(is_suspect);
+    let hosts = services.iter().flat_map(|entry| &entry.instances).map(|instance| instance.node.name.as_str());
+    let sessions = facts.state.sessions().value;
+    let registrars = sessions.iter().filter(|session| RegistrarState::from_session_name(&session.name).is_some());
+    let names: BTreeSet<_> = hosts.chain(registrars.map(|session| session.node.as_str())).map(AnyCase).collect();
+    let nodes =
+        facts.state.select_nodes(|name| name.starts_with(CLUSTER_NODE_PREFIX) || names.contains(&AnyCase(name)));
+    let (report, labels) = examine(facts, services.iter().copied(), nodes);
     report.problems.into_iter().zip(labels).filter(|(problem, _)| problem.severity == Critical).collect()
 }
 

@@ -10,15 +10,24 @@ use usher_cluster::history::{ChangeOrigin, InstanceTransition};
 use usher_http::context::ItemPermission;
 use usher_model::{
     Check, NODE_MAINTENANCE_ID, SERF_HEALTH, Service,
-    api::{StatusReport, parse_time},
+    api::{ProblemSeverity, StatusReport, parse_time},
 };
 
 use super::{
     InstanceFilter,
     facts::{CallerView, ClusterFacts, HistoryFacts},
-    find_problems, list_instances,
+    list_instances, report,
     timeline::ServiceTimeline,
 };
+
+/// The report on these facts. A scrape must find the same critical problems.
+fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
+    let whole = report::find_problems(facts);
+    let critical = whole.problems.iter().filter(|problem| problem.severity == ProblemSeverity::Critical);
+    let scraped = report::find_critical(facts).into_iter().map(|(problem, _)| (problem.id, problem.nodes));
+    assert_eq!(Vec::from_iter(scraped), Vec::from_iter(critical.map(|it| (it.id.clone(), it.nodes.clone()))));
+    whole
+}
 
 /// A caller who may read all but the node or service with this name.
 struct CallerWithout(&'static str);
@@ -167,6 +176,17 @@ fn a_shared_cause_names_no_address_of_one_instance() {
     assert!(fixture.problems()[1].contains("|dial tcp 10.0.0.1:80: no route|"));
     fixture.instance("b", "db", "critical", "dial tcp 10.0.0.1:81: no route");
     assert!(fixture.problems()[1].contains("|dial tcp <own address>: no route|"), "{:?}", fixture.problems());
+}
+
+#[test]
+fn a_critical_problem_has_every_node_that_takes_a_service_down() {
+    let mut fixture = IncidentFixture::default();
+    for node in ["a", "b"] {
+        fixture.instance(node, "web", "passing", "");
+        fixture.check(node, "", "disk", "critical", &format!("disk {node} is full"));
+        fixture.check(node, "", "memory", "critical", &format!("swapping on {node}{node}"));
+    }
+    assert!(fixture.problems().iter().all(|problem| problem.starts_with("critical|")), "{:?}", fixture.problems());
 }
 
 #[test]

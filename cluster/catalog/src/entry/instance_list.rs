@@ -32,6 +32,8 @@ pub struct InstanceList {
     len: usize,
     critical: usize,
     passing: usize,
+    /// Instances without an address to which a client can connect.
+    unusable: usize,
     /// Each tag with its number of occurrences.
     tag_counts: OrdMap<Arc<str>, u32>,
 }
@@ -258,6 +260,8 @@ impl InstanceList {
         self.len = self.len + usize::from(new.is_some()) - usize::from(old.is_some());
         self.critical = self.critical + has(new, HealthStatus::Critical) - has(old, HealthStatus::Critical);
         self.passing = self.passing + has(new, HealthStatus::Passing) - has(old, HealthStatus::Passing);
+        let is_unusable = |instance: Option<&ServiceInstance>| instance.is_some_and(|it| !it.has_usable_address());
+        self.unusable = self.unusable + usize::from(is_unusable(new)) - usize::from(is_unusable(old));
         let [old, new] = [old, new].map(|instance| instance.map_or(&[][..], |it| &it.service.tags));
         if old == new {
             return false;
@@ -344,6 +348,11 @@ impl<'a> InstanceSubset<'a> {
         let has = self.has;
         self.list.iter().filter(move |instance| has(&instance.status))
     }
+
+    /// Whether a client can connect to one of them. The counts usually tell.
+    pub fn has_usable_address(&self) -> bool {
+        self.len > self.list.unusable || self.iter().any(|instance| instance.has_usable_address())
+    }
 }
 
 #[cfg(test)]
@@ -383,6 +392,27 @@ mod tests {
         assert_eq!(list.digest(), digest);
         list.remove("", "i0007");
         assert_ne!(list.digest(), digest);
+    }
+
+    #[test]
+    fn only_healthy_instances_with_an_address_are_usable() {
+        let at = |number, address: &str, status| {
+            let mut service = Service::clone(&instance(number, 0, HealthStatus::Passing).service);
+            service.address = address.into();
+            let checks = vec![Arc::new(Check { status, ..Check::default() })];
+            Arc::new(ServiceInstance::from_parts(Arc::default(), Arc::new(service), checks))
+        };
+        let mut list = InstanceList::default();
+        for (changed, is_usable) in [
+            (at(1, "0.0.0.0", HealthStatus::Passing), false),
+            (at(2, "10.0.0.2", HealthStatus::Critical), false),
+            (at(2, "10.0.0.2", HealthStatus::Passing), true),
+            (at(1, "0.0.0.0", HealthStatus::Critical), true),
+            (at(2, "0.0.0.0", HealthStatus::Passing), false),
+        ] {
+            list.put(changed);
+            assert_eq!(list.passing().has_usable_address(), is_usable, "{list:?}");
+        }
     }
 
     fn compare_with_map(steps: Vec<(u32, u32)>) {

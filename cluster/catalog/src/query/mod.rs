@@ -143,6 +143,11 @@ impl CatalogState {
         wanted.into_iter().map(|(_, entry)| &**entry).collect()
     }
 
+    /// The nodes whose name in lower case `is_wanted` accepts, in no particular order.
+    pub fn select_nodes(&self, is_wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = &Arc<NodeEntry>> {
+        self.nodes.iter().filter(move |(name, _)| is_wanted(name)).map(|(_, entry)| entry)
+    }
+
     /// Services with instances that `matches` accepts, and the tags of these instances. Pairs with `Topic::Instances`.
     pub fn services_where(&self, matches: impl Fn(&ServiceInstance) -> bool) -> Indexed<Vec<(Arc<str>, Vec<String>)>> {
         let services = self.sorted_services().filter_map(|(key, entry)| {
@@ -209,6 +214,14 @@ impl CatalogState {
 
     pub fn service_count(&self) -> usize {
         self.services.len()
+    }
+
+    pub fn instance_count(&self) -> usize {
+        self.services.values().map(|entry| entry.instances.len()).sum()
+    }
+
+    pub fn node_count(&self) -> usize {
+        self.nodes.len()
     }
 
     fn indexed_node(&self, name: &str, index: impl Fn(&NodeEntry) -> u64) -> Indexed<Option<Arc<NodeEntry>>> {

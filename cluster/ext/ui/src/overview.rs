@@ -70,7 +70,7 @@ pub(super) fn view(
         (widgets::card("Servers", &tolerance, &widgets::table("Servers", &head, &body)))
         (agents(cx, site, members, &hosts, datacenter.agent().pools().gossip_keys()))
         p.quiet {
-            "The catalog has " (counted(state.node_entries().count(), "node")) ", "
+            "The catalog has " (counted(state.node_count(), "node")) ", "
             (counted(state.service_count(), "service")) " and "
             (counted(state.key_count(), "key")) ", at log index " (state.applied_index()) "."
         }

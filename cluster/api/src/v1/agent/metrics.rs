@@ -91,10 +91,9 @@ pub(crate) fn current_metrics(api: &ApiState) -> &AgentMetrics {
         set("autopilot.healthy", value_of(|health| f64::from(u8::from(health.healthy))));
         set("autopilot.failure_tolerance", value_of(|health| health.failure_tolerance as f64));
         let state = agent.catalog().state();
-        let instances: usize = state.node_entries().map(|entry| entry.services.len()).sum();
-        set("state.nodes", state.node_entries().count() as f64);
+        set("state.nodes", state.node_count() as f64);
         set("state.services", state.service_count() as f64);
-        set("state.service_instances", instances as f64);
+        set("state.service_instances", state.instance_count() as f64);
         set("usher.services.down", down_services(&api.options.load(), &state).count() as f64);
         set("state.kv_entries", state.key_count() as f64);
         let (servers, clients): (Vec<_>, Vec<_>) =
