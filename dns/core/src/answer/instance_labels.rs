@@ -6,7 +6,7 @@
 use usher_catalog::ServiceInstance;
 use usher_invariant::DebugUnwrap as _;
 
-use super::rendered_service::{KeyedLocation, RenderedInstance, RenderedService, short_key};
+use super::rendered::record_key;
 use crate::wire::{MAX_LABEL, suffix_table::hash_name};
 
 /// Bytes that replace the end of a text too long for a label: `~` and a hash of the whole text.
@@ -15,15 +15,15 @@ const HASH: usize = 9;
 /// Both labels of an instance.
 #[derive(Debug)]
 pub(super) struct InstanceLabels {
-    id: InstanceLabel,
-    with_node: InstanceLabel,
+    pub(super) id: InstanceLabel,
+    pub(super) with_node: InstanceLabel,
 }
 
 #[derive(Debug)]
-struct InstanceLabel {
+pub(super) struct InstanceLabel {
     /// After its length byte.
-    wire: Box<[u8]>,
-    key: u32,
+    pub(super) wire: Box<[u8]>,
+    pub(super) key: u32,
 }
 
 impl InstanceLabel {
@@ -32,11 +32,11 @@ impl InstanceLabel {
         Self { key: folded_key(wire.get(1..).debug_unwrap()), wire }
     }
 
-    fn text(&self) -> &[u8] {
+    pub(super) fn text(&self) -> &[u8] {
         self.wire.get(1..).debug_unwrap()
     }
 
-    fn is(&self, name: &[u8]) -> bool {
+    pub(super) fn is(&self, name: &[u8]) -> bool {
         self.text().eq_ignore_ascii_case(name)
     }
 }
@@ -56,7 +56,7 @@ impl InstanceLabels {
         [self.id.key, self.with_node.key]
     }
 
-    fn has(&self, name: &[u8]) -> bool {
+    pub(super) fn has(&self, name: &[u8]) -> bool {
         self.id.is(name) || self.with_node.is(name)
     }
 }
@@ -67,40 +67,10 @@ pub(crate) fn matches_label(instance: &ServiceInstance, name: &[u8]) -> bool {
 }
 
 /// The key of a label, whatever its case.
-fn folded_key(text: &[u8]) -> u32 {
-    short_key(text.to_ascii_lowercase())
-}
-
-/// An instance with its labels.
-type LabelledInstance<'s> = (RenderedInstance<'s>, &'s InstanceLabels);
-
-impl RenderedService {
-    /// The instances that have the label `name`, in the catalog's order.
-    pub(super) fn instances_named<'s>(&'s self, name: &[u8]) -> impl Iterator<Item = LabelledInstance<'s>> {
-        self.instances_with_key(folded_key(name)).filter(|(_, labels)| labels.has(name))
-    }
-
-    /// The label that answers have for an instance, after its length byte; `None` if it stands for another instance.
-    pub(super) fn shown_label(&self, instance: RenderedInstance<'_>) -> Option<&[u8]> {
-        let own = self.preferred_label(self.dns_sd_labels(instance.location)?);
-        let rivals = self.instances_with_key(own.key).filter(|(_, labels)| self.preferred_label(labels).is(own.text()));
-        // Of equal labels, one that may be returned is shown.
-        let (first, _) = rivals.min_by_key(|(rival, _)| rival.is_critical)?;
-        (first.location == instance.location && !own.text().is_empty()).then_some(&own.wire)
-    }
-
-    /// The ID, unless several instances have it.
-    fn preferred_label<'l>(&self, labels: &'l InstanceLabels) -> &'l InstanceLabel {
-        let mut with_id = self.instances_with_key(labels.id.key).filter(|(_, other)| other.id.is(labels.id.text()));
-        if with_id.nth(1).is_none() { &labels.id } else { &labels.with_node }
-    }
-
-    fn instances_with_key(&self, wanted: u32) -> impl Iterator<Item = LabelledInstance<'_>> {
-        let sorted: &[KeyedLocation] = self.dns_sd_keys();
-        let first = sorted.partition_point(|(key, _)| *key < wanted);
-        let with_key = sorted.iter().skip(first).take_while(move |(key, _)| *key == wanted);
-        with_key.filter_map(|&(_, location)| self.get(location).zip(self.dns_sd_labels(location)))
-    }
+pub(super) fn folded_key(text: &[u8]) -> u32 {
+    let mut folded = [0; MAX_LABEL];
+    folded.iter_mut().zip(text).for_each(|(slot, byte)| *slot = byte.to_ascii_lowercase());
+    record_key(folded.as_slice()) as u32
 }
 
 /// The text as a label after its length byte. Control characters are not allowed, and become spaces.
@@ -123,19 +93,25 @@ mod tests {
         CatalogState, ChangeSet,
         command::{Command, Registration},
     };
-    use usher_model::Service;
+    use usher_model::{Check, HealthStatus, Service};
 
     use super::*;
-    use crate::answer::address_style::{AddressStyle, InstanceOrigin};
+    use crate::answer::{
+        address_style::{AddressStyle, InstanceOrigin},
+        rendered_service::RenderedService,
+    };
 
-    /// The service with these instances, given by node and id.
+    /// The service with these instances, given by node and id. Those on the node `down` are critical.
     fn service(instances: &[(&str, &str)]) -> RenderedService {
         let mut state = CatalogState::default();
         for (index, (node, id)) in (1..).zip(instances) {
             let service = Service { id: (*id).into(), name: "s".into(), ..Service::default() };
             let node_registration =
                 Registration { node: (*node).into(), address: "10.0.0.1".into(), ..Registration::default() };
-            let registration = Registration { datacenter: "dc1".into(), service: Some(service), ..node_registration };
+            let status = if *node == "down" { HealthStatus::Critical } else { HealthStatus::Passing };
+            let checks = vec![Check { node: (*node).into(), id: "host".into(), status, ..Check::default() }];
+            let registration =
+                Registration { datacenter: "dc1".into(), service: Some(service), checks, ..node_registration };
             state.apply(index, Command::Register(registration), &mut ChangeSet::default()).unwrap();
         }
         let style = AddressStyle { origin: InstanceOrigin::Local, resolves_node_names: true };
@@ -162,6 +138,13 @@ mod tests {
         let indexes = |name: &str| Vec::from_iter(service.instances_named(name.as_bytes()).map(|(it, _)| it.index));
         let found = ["A", "a@N2", "a@n", ""].map(indexes);
         assert_eq!(found, [vec![0, 1], vec![1], vec![], vec![]]);
+    }
+
+    #[test]
+    fn of_equal_labels_a_healthy_instance_is_shown() {
+        let service = service(&[("down", "a"), ("n1", "a"), ("n2", "a@down")]);
+        let shown = service.iter().filter(|instance| service.shown_label(*instance).is_some());
+        assert_eq!(Vec::from_iter(shown.map(|it| it.instance.node.name.to_string())), ["n1", "n2"]);
     }
 
     #[test]

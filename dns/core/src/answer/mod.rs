@@ -51,6 +51,7 @@ mod instance_labels;
 mod instance_name;
 mod instance_picker;
 mod instance_records;
+mod label_lookup;
 pub mod metadata;
 mod metadata_records;
 mod negative;

@@ -1,5 +1,7 @@
 //! Which instances a name stands for, and which of them are healthy.
 
+use std::iter;
+
 use usher_catalog::{
     in_service::InstanceReadiness,
     prepared_query::ServiceQuery,
@@ -92,9 +94,11 @@ pub(super) fn match_chunks<'s>(
     inputs: &'s SelectionInputs<'_>,
     mut former: &'s [ChunkMatch],
 ) -> impl Iterator<Item = ChunkMatch> {
-    let labelled = labelled_instances(service, inputs);
+    let mut labelled = labelled_instances(service, inputs).map(Iterator::peekable);
     service.chunks().enumerate().map(move |(number, chunk)| {
-        let candidates = labelled.as_ref().map_or(chunk.all(), |sets| sets.get(number).copied().unwrap_or(0));
+        let candidates = labelled.as_mut().map_or(chunk.all(), |labelled| {
+            iter::from_fn(|| labelled.next_if(|(of, _)| *of == number)).fold(0, |set, (_, bit)| set | bit)
+        });
         if candidates == 0 {
             return ChunkMatch { chunk_id: chunk.id, ..ChunkMatch::default() };
         }
@@ -110,14 +114,13 @@ pub(super) fn match_chunks<'s>(
     })
 }
 
-/// For each chunk the instances with the label in a DNS-SD name; `None` for a name without one.
-fn labelled_instances(service: &RenderedService, inputs: &SelectionInputs<'_>) -> Option<Vec<u64>> {
+/// The chunk and the bit of each instance with the label in a DNS-SD name, in order; `None` for a name without one.
+fn labelled_instances<'s>(
+    service: &'s RenderedService,
+    inputs: &'s SelectionInputs<'_>,
+) -> Option<impl Iterator<Item = (usize, u64)>> {
     let InstanceCriteria::Filter(InstanceFilter { label: Some(label), .. }) = inputs.criteria else { return None };
-    let mut sets = vec![0; service.chunks().count()];
-    for (chunk, bit) in service.instances_named(label).map(|(instance, _)| instance.location.chunk_and_bit()) {
-        *sets.get_mut(chunk)? |= bit;
-    }
-    Some(sets)
+    Some(service.instances_named(label).map(|(instance, _)| instance.location.chunk_and_bit()))
 }
 
 fn match_chunk(
