@@ -36,7 +36,7 @@ use super::{
 use crate::{
     answer::{AnswerContext, ExternalNames, RemoteContext, read_scope::ReadScope},
     answer_config::AnswerConfig,
-    policy::DnsPolicy,
+    policy::{CompatMode, DnsPolicy},
     wire::{name::display_name, rtype},
 };
 
@@ -666,4 +666,35 @@ fn an_instance_at_the_name_of_a_node_follows_that_node_alone() {
     fixture.register("other", "10.0.0.4", None);
     let changed = fixture.builder.changed_parts(fixture.state.shared_state(), &before);
     assert_eq!(Vec::from_iter(changed), [ZonePart::Node(usher_model::FoldedName::new("other"))]);
+}
+
+fn weighted(mut service: Service, weight: i64) -> Service {
+    service.weights.passing = weight;
+    service
+}
+
+#[test]
+fn the_alias_of_a_service_is_its_heaviest_instance() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    for name in (0..8).map(|number| format!("s{number}")) {
+        for (host, weight) in [("main", 1000), ("canary", 1)] {
+            let instance = service(&format!("{name}-{host}"), &name, &format!("{host}.example"));
+            fixture.register("n1", "10.0.0.1", Some(weighted(instance, weight)));
+        }
+        assert_eq!(fixture.published(&format!("{name}.service.consul. 0 IN CNAME ")), ["main.example."]);
+    }
+}
+
+#[test]
+fn a_list_that_is_cut_keeps_the_best_priority() {
+    for compat in [CompatMode::Rfc, CompatMode::Consul] {
+        let mut fixture = ZoneFixture::new(DnsPolicy { compat, ..DnsPolicy::default() }, ORIGIN);
+        for number in 0..120 {
+            let instance = service(&format!("i{number}"), "large", &format!("10.1.0.{number}"));
+            let (priority, weight) = if number < 30 { (1, 1) } else { (2, 5) };
+            let instance = Service { priority: Some(priority), ..weighted(instance, weight) };
+            fixture.register("n2", "10.0.0.2", Some(instance));
+        }
+        assert_eq!(fixture.published("large.service.consul. 0 IN SRV 1 1 ").len(), 30, "{compat:?}");
+    }
 }
