@@ -1,6 +1,6 @@
 //! `usher manual`: writes the manual pages of all commands. Sends no request.
 //!
-//! A test makes the sections of `docs/commands.md` from the same help. With `USHER_WRITE_DOCS=1` it writes them.
+//! A test makes the sections of `docs/commands.md` from the same help. With `UPDATE_EXPECT=1` it writes them.
 
 use std::{fs, io, path::PathBuf, process::ExitCode};
 
@@ -71,19 +71,10 @@ mod tests {
 
     #[test]
     fn every_command_is_documented_as_it_describes_itself() {
-        let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/commands.md");
-        let page = fs::read_to_string(&path).unwrap();
-        let (introduction, _) = page.split_once(FIRST_HEADING).expect("the sections follow an introduction");
-        let root = clap_command();
-        let expected = format!("{introduction}{FIRST_HEADING}{}", generated_part(&root));
-        if std::env::var_os("USHER_WRITE_DOCS").is_some() {
-            fs::write(path, expected).unwrap();
-        } else {
-            for (line, expected) in page.lines().zip(expected.lines()) {
-                assert_eq!(line, expected, "USHER_WRITE_DOCS=1 writes the page");
-            }
-            assert_eq!(page.lines().count(), expected.lines().count(), "USHER_WRITE_DOCS=1 writes the page");
-        }
+        let page = expect_test::expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/commands.md")];
+        let text = page.data();
+        let (introduction, _) = text.split_once(FIRST_HEADING).expect("the sections follow an introduction");
+        page.assert_eq(&format!("{introduction}{FIRST_HEADING}{}", generated_part(&clap_command())));
     }
 
     /// The index, and a section for each command, in the groups of the general help.

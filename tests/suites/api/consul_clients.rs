@@ -202,6 +202,30 @@ fn small_answers_are_as_programs_know_them() {
 }
 
 #[test]
+fn every_metric_has_a_description_whatever_its_prefix() {
+    for prefix in ["consul", "dns"] {
+        let agent = AgentBuilder::dev().flag(&format!(r#"-hcl=telemetry {{ metrics_prefix = "{prefix}" }}"#)).start();
+        agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Check": {"TTL": "1h"}}));
+        agent.dns_answers("web.service.consul A");
+        let text = usher_tests::poll::eventually("the query is counted", || {
+            let text = agent.get("/v1/agent/metrics?format=prometheus").text().to_string();
+            if text.contains("_dns_service_queries{") { Ok(text) } else { Err(text) }
+        });
+        let names = |start| Vec::from_iter(text.lines().filter_map(|line| line.strip_prefix(start)?.split(' ').next()));
+        assert_eq!(names("# HELP "), names("# TYPE "));
+        assert!(text.contains("_usher_service_down{") && text.contains("_state_service_instances 2\n"), "{text}");
+    }
+}
+
+#[test]
+fn with_only_passing_a_service_with_warnings_is_down_in_the_metrics() {
+    let agent = AgentBuilder::dev().flag("-hcl=dns_config { only_passing = true }").start();
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Check": {"TTL": "1h", "Status": "warning"}}));
+    let reply = agent.get("/v1/agent/metrics?format=prometheus");
+    assert!(reply.text().contains("consul_usher_service_down{service=\"web\"} 1"), "{}", reply.text());
+}
+
+#[test]
 fn metrics_come_in_the_form_that_is_accepted() {
     let agent = AgentBuilder::dev().start();
     for (accepted, prometheus) in [

@@ -6,8 +6,9 @@
 //! ```
 //!
 //! Code records metrics without a prefix (`http.GET.v1.agent.self`). The recorder adds `consul.`, which dashboards
-//! expect, or the configured prefix. The number of series is limited.
+//! expect, or the configured prefix. The number of series is limited. Each metric has a row in `descriptions`.
 
+mod descriptions;
 mod filter;
 mod process;
 mod prometheus;
@@ -115,7 +116,7 @@ impl AgentMetrics {
     /// The metrics in Prometheus' text format.
     pub fn render_prometheus(&self) -> String {
         self.update_process_gauges();
-        let mut text = PrometheusText::default();
+        let mut text = PrometheusText::new(&self.recorder.filter.prefix);
         self.recorder.series.render(&mut text);
         self.recorder.summaries.render(&mut text);
         text.finish() + &process::render_process_metrics()
@@ -129,7 +130,7 @@ impl AgentMetrics {
         series: impl Iterator<Item = [&'v str; N]>,
     ) -> String {
         let Some(name) = self.recorder.filter.full_name(name) else { return String::new() };
-        let mut text = PrometheusText::default();
+        let mut text = PrometheusText::new(&self.recorder.filter.prefix);
         for values in series {
             let labels: Vec<_> =
                 labels.iter().zip(values).map(|(label, value)| Label::new(*label, value.to_owned())).collect();

@@ -7,15 +7,15 @@ pub(super) fn render_process_metrics() -> String {
     let usage = process_usage();
     let number = |count: Option<u64>| count.map(|count| count as f64);
     let metrics = [
-        ("cpu_seconds_total", "counter", usage.processor_time),
-        ("open_fds", "gauge", number(usage.open_files)),
-        ("max_fds", "gauge", number(open_file_limit()).or(Some(f64::INFINITY))),
-        ("virtual_memory_bytes", "gauge", number(usage.virtual_memory)),
-        ("resident_memory_bytes", "gauge", number(usage.resident_memory)),
-        ("start_time_seconds", "gauge", usage.started),
+        ("cpu_seconds_total", "counter", usage.processor_time, "CPU time."),
+        ("open_fds", "gauge", number(usage.open_files), "Open files."),
+        ("max_fds", "gauge", number(open_file_limit()).or(Some(f64::INFINITY)), "Limit of open files."),
+        ("virtual_memory_bytes", "gauge", number(usage.virtual_memory), "Virtual memory."),
+        ("resident_memory_bytes", "gauge", number(usage.resident_memory), "Resident memory."),
+        ("start_time_seconds", "gauge", usage.started, "Start time since the Unix epoch."),
     ];
-    let render = |(name, kind, value): (_, _, Option<f64>)| {
-        Some(format!("# TYPE process_{name} {kind}\nprocess_{name} {}\n\n", value?))
+    let render = |(name, kind, value, help): (_, _, Option<f64>, _)| {
+        Some(format!("# HELP process_{name} {help}\n# TYPE process_{name} {kind}\nprocess_{name} {}\n", value?))
     };
     metrics.into_iter().filter_map(render).collect()
 }

@@ -4,11 +4,21 @@ use std::{collections::BTreeMap, fmt::Display};
 
 use metrics::Key;
 
+use super::descriptions::description_of;
+
 /// The samples of a scrape, grouped by metric: the format allows one `# TYPE` line for each.
 #[derive(Default)]
-pub(super) struct PrometheusText(BTreeMap<String, String>);
+pub(super) struct PrometheusText<'p> {
+    /// The prefix of all names, without the dot after it.
+    prefix: &'p str,
+    metrics: BTreeMap<String, String>,
+}
 
-impl PrometheusText {
+impl<'p> PrometheusText<'p> {
+    pub(super) fn new(prefix: &'p str) -> Self {
+        Self { prefix, metrics: BTreeMap::new() }
+    }
+
     /// Adds the sample of a counter or gauge.
     pub(super) fn add(&mut self, kind: &str, key: &Key, value: impl Display) {
         self.add_part(kind, key, "", None, value);
@@ -28,12 +38,18 @@ impl PrometheusText {
         let labels: Vec<String> = labels.map(|(name, value)| format!("{name}=\"{}\"", escape(value))).collect();
         let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
         let line = format!("{name}{suffix}{labels} {value}\n");
-        self.0.entry(name).or_insert_with_key(|name| format!("# TYPE {name} {kind}\n")).push_str(&line);
+        let head = |name: &String| {
+            let description =
+                key.name().strip_prefix(self.prefix).and_then(|it| description_of(it.trim_start_matches('.')));
+            let help = description.map(|text| format!("# HELP {name} {text}\n")).unwrap_or_default();
+            format!("{help}# TYPE {name} {kind}\n")
+        };
+        self.metrics.entry(name).or_insert_with_key(head).push_str(&line);
     }
 
     /// The text, with the metrics in the order of their names.
     pub(super) fn finish(self) -> String {
-        self.0.into_values().collect()
+        self.metrics.into_values().collect()
     }
 }
 

@@ -42,7 +42,7 @@ impl HistogramFn for FanoutHistogram {
     }
 }
 
-// No metric has a description.
+// Descriptions are in one table, from which the manual is made, too.
 impl metrics::Recorder for MetricsRecorder {
     fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
 

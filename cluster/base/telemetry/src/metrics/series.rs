@@ -201,7 +201,7 @@ impl SeriesRegistry {
     }
 
     /// Adds all counters and gauges to a scrape.
-    pub(super) fn render(&self, text: &mut PrometheusText) {
+    pub(super) fn render(&self, text: &mut PrometheusText<'_>) {
         let tables = self.tables.lock();
         for (key, counter) in BTreeMap::from_iter(&tables.counters) {
             text.add("counter", key, counter.value.0.lock().total);

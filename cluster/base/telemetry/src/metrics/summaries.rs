@@ -98,7 +98,7 @@ impl SummaryTable {
     }
 
     /// Adds all summaries to a scrape.
-    pub(super) fn render(&self, text: &mut PrometheusText) {
+    pub(super) fn render(&self, text: &mut PrometheusText<'_>) {
         for (key, summary) in self.0.lock().iter() {
             let summary = summary.0.lock();
             for (quantile, value) in QUANTILES.into_iter().zip(summary.quantiles()) {
