@@ -104,7 +104,7 @@ pub fn parse_page(document: &str) -> Vec<DocStep> {
 /// ones leave. If a page does not begin by starting an agent, `usher agent -dev` runs for it.
 pub fn type_pages(mut pages: BTreeMap<String, Vec<DocStep>>) {
     pages.retain(|_, steps| !steps.is_empty());
-    assert!(pages.len() > 15, "the examples are found");
+    assert!(pages.len() > 10, "the examples are found");
     thread::scope(|scope| {
         for (name, mut steps) in pages {
             if !steps[0].command.starts_with("usher agent") && steps[0].command != DEMO {

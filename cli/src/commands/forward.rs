@@ -34,6 +34,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// is a service or its DNS name. For UDP, add the prefix udp://. With NAME,send-proxy or NAME,send-proxy-v2 instances
 /// get a PROXY protocol header.
 ///
+/// An instance is ready, draining, refusing (skipped for a moment after a refused connection) or gone (out of DNS, with
+/// open connections). A reload closes only the connections of removed forwards. To move one to another address with the
+/// same port, remove it and reload first.
+///
 /// Examples:
 ///     usher forward
 ///     usher forward 5432=db 6379=primary.redis.service.consul

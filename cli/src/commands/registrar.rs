@@ -49,6 +49,13 @@ pub enum Command {
 /// is interrupted, and leaves the services registered. Those without a SERVICE_CHECK leave DNS 45 s after the engine or
 /// the registrar has stopped.
 ///
+/// SERVICE_CHECK_UDP, _GRPC and _H2PING take true, and _SCRIPT a command line. For an option of the check, append its
+/// name in upper case, as in SERVICE_CHECK_INTERVAL, _TIMEOUT, _INITIAL_STATUS, _DEREGISTER_AFTER or _HTTP_METHOD.
+/// SERVICE_FIELD_PRIORITY, _DRAINING and _SOCKET_PATH set these fields. The label SERVICE_DOCKER_NETWORK selects the
+/// network for -internal. Ports that are published on 127.0.0.1 are ignored.
+///
+/// After you reinstall the engine, start once with the -take-over that 'usher status' prints.
+///
 /// Examples:
 ///     usher registrar docker
 ///     usher registrar docker -internal -tag=docker
@@ -92,6 +99,14 @@ pub struct DockerArgs {
 /// Registers each Service that has the annotation consul.hashicorp.com/service-sync: "true", and follows its endpoints.
 /// The annotations service-name, service-port, service-tags, service-meta-KEY and service-weight configure it, as in
 /// consul-k8s. Runs until it is interrupted, and leaves the instances registered. Several replicas can run at once.
+///
+/// service-stable-names gives each pod of a StatefulSet a stable name.
+///
+/// A node, a load balancer or an external IP has the status of its healthiest endpoint. Instances get the tag k8s, and
+/// metadata that begins with external- or port-. The registrar knows its cluster by the UID of the namespace
+/// kube-system, which it must be allowed to get. With -allow-namespace, a Role in each namespace suffices, except for
+/// NodePort Services. With ACLs, the node in the policy is _k8s-CLUSTER, and -expire-after needs the policy's session
+/// rule.
 ///
 /// Examples:
 ///     usher registrar kubernetes -cluster=prod

@@ -1,5 +1,7 @@
 //! An instance on a failed host has no stable name while a live host has its address and port: the name would lead to another
 //! program. Only the leader sees all services, so it marks the instance with a check. Pure.
+//!
+//! Instances on live hosts keep their names, because they may share an address and port on purpose, as behind a proxy.
 
 use std::collections::HashMap;
 

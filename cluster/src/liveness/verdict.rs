@@ -1,4 +1,15 @@
 //! The one function from the evidence about a host to the verdict on it. Pure.
+//!
+//! | Gossip's view | Phase | Verdict |
+//! |---|---|---|
+//! | alive | up | in; with a warning if it has reached no server for 5 s |
+//! | alive | starting | unknown |
+//! | alive or failed | restarting | unknown |
+//! | alive or failed | stopped, looping | out, unless the host denies it in a probe |
+//! | failed | starting, up | out, unless it answers a probe or the observer doubts itself |
+//! | no member | by the catalog | unknown for 30 s or its grace, then like a failed one |
+//! | at another address, with ACLs | any | unknown for the grace, then out until its agent registers the address |
+//! | left | any | out |
 
 use std::time::Duration;
 

@@ -336,11 +336,11 @@ mod tests {
     /// Their RDATA is signed as it is sent. Names in it would have to be in lower case (RFC 4034 section 6.2).
     #[test]
     fn types_from_metadata_have_no_names_and_are_in_the_manual() {
-        let manual = include_str!("../../../docs/service-records.md");
+        let manual = include_str!("../../../docs/dns-extensions.md");
         for entry in TYPES {
             let Some(key) = entry.metadata_key() else { continue };
             assert!(!entry.fields.iter().any(|field| matches!(field, Field::Name | Field::Gateway)), "{}", entry.name);
-            assert!(manual.contains(&format!("| `{key}`: ")), "docs/service-records.md lacks a row for `{key}`");
+            assert!(manual.contains(&format!("| `{key}`: ")), "docs/dns-extensions.md lacks a row for `{key}`");
         }
     }
 

@@ -375,6 +375,27 @@ fn the_map_names_files_that_exist() {
 }
 
 #[test]
+fn the_documents_keep_their_budgets() {
+    let words_of = |is_counted: &dyn Fn(&str) -> bool| {
+        let name = |path: &Path| path.strip_prefix(workspace()).unwrap().to_string_lossy().replace('\\', "/");
+        let pages = documents().into_iter().filter(|(path, _)| is_counted(&name(path)));
+        let mut words: Vec<usize> = pages.map(|(_, text)| text.split_whitespace().count()).collect();
+        words.sort_unstable();
+        (words.iter().sum::<usize>(), words[words.len() / 2])
+    };
+    let is_for_contributors =
+        |name: &str| name.starts_with("docs/contributing/") || ["ARCHITECTURE.md", "CONTRIBUTING.md"].contains(&name);
+    let (manual, median) = words_of(&|name| {
+        name == "README.md" || name.starts_with("docs/") && name != "docs/commands.md" && !is_for_contributors(name)
+    });
+    assert!(manual <= 42_000 && median < 900, "the manual has {manual} words, and its median page {median}");
+    let (changelog, _) = words_of(&|name| name == "CHANGELOG.md");
+    assert!(changelog <= 3_000, "the changelog has {changelog} words");
+    let (contributors, _) = words_of(&is_for_contributors);
+    assert!(contributors <= 10_000, "the contributors' pages have {contributors} words");
+}
+
+#[test]
 fn the_readme_is_short() {
     let lines = fs::read_to_string(workspace().join("README.md")).unwrap().lines().count();
     assert!(lines <= MAX_README_LINES, "README.md has {lines} lines");

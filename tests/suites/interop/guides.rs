@@ -1,4 +1,4 @@
-//! The examples of `docs/applications.md`, run with their own programs. Only the ports differ.
+//! The examples of `docs/applications.md` and `docs/examples`, run with their own programs. Only the ports differ.
 
 use std::{env, fs, net::TcpStream, path::Path, process::Command};
 
@@ -13,18 +13,18 @@ use usher_tests::{
     ports::{Ports, free_port},
     process::{ChildProcess, Signal},
     programs::find_program,
+    workspace,
 };
 
-/// A code block of a section, with the ports of `agent`, and `port` for that of the service.
-fn example((heading, index): (&str, usize), agent: &TestAgent, port: u16) -> String {
-    let text = code_blocks::of_section("applications.md", heading).remove(index);
+/// An example with the ports of `agent`, and `port` for that of the service.
+fn with_ports(text: &str, agent: &TestAgent, port: u16) -> String {
     let ports = regex::Regex::new(r"\b8(500|600|080)\b").unwrap();
     let replace = |found: &regex::Captures<'_>| match &found[1] {
         "500" => agent.ports.http.to_string(),
         "600" => agent.ports.dns.to_string(),
         _ => port.to_string(),
     };
-    ports.replace_all(&text, replace).into_owned()
+    ports.replace_all(text, replace).into_owned()
 }
 
 fn command_in(directory: &Path, program: &str, arguments: &[&str]) -> Command {
@@ -38,12 +38,13 @@ fn run_ok(command: &mut Command) {
     assert_eq!(ended.code, 0, "{}\n{}", ended.out(), ended.err());
 }
 
-/// Writes the example into `file`, and runs it with the command that `prepare` returns.
-fn stays_registered_until_it_stops(heading: &str, file: &str, prepare: impl FnOnce(&Path) -> Command) {
+/// Copies the example `file`, and runs it with the command that `prepare` returns.
+fn stays_registered_until_it_stops(file: &str, prepare: impl FnOnce(&Path) -> Command) {
     let builder = AgentBuilder::dev().ports(Ports::free());
     let mut agent = builder.start();
     let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
-    fs::write(directory.path().join(file), example((heading, 0), &agent, port)).unwrap();
+    let example = fs::read_to_string(workspace().join("docs/examples").join(file)).unwrap();
+    fs::write(directory.path().join(file), with_ports(&example, &agent, port)).unwrap();
     let mut application = ChildProcess::spawn(&mut prepare(directory.path()), &directory.path().join("log")).unwrap();
     application.wait_for_output("healthy instances: 1");
     let _idle = TcpStream::connect(("127.0.0.1", port)).unwrap();
@@ -72,7 +73,7 @@ fn go() {
     let cache =
         env::var("USHER_GO_CACHE").expect("this test needs the cache of .ci/install-programs in USHER_GO_CACHE");
     let settings = [("GOCACHE", cache.as_str()), ("CGO_ENABLED", "0"), ("GOPROXY", "off")];
-    stays_registered_until_it_stops("Go", "main.go", |directory| {
+    stays_registered_until_it_stops("main.go", |directory| {
         run_ok(command_in(directory, "go", &["build", "main.go"]).envs(settings));
         clean_command(directory.join("main"))
     });
@@ -81,19 +82,19 @@ fn go() {
 #[test]
 #[ignore = "needs python3"]
 fn python() {
-    stays_registered_until_it_stops("Python", "main.py", |directory| command_in(directory, "python3", &["main.py"]));
+    stays_registered_until_it_stops("main.py", |directory| command_in(directory, "python3", &["main.py"]));
 }
 
 #[test]
 #[ignore = "needs node"]
 fn node() {
-    stays_registered_until_it_stops("Node.js", "main.mjs", |directory| command_in(directory, "node", &["main.mjs"]));
+    stays_registered_until_it_stops("main.mjs", |directory| command_in(directory, "node", &["main.mjs"]));
 }
 
 #[test]
 #[ignore = "needs a JDK"]
 fn java() {
-    stays_registered_until_it_stops("Java", "Main.java", |directory| command_in(directory, "java", &["Main.java"]));
+    stays_registered_until_it_stops("Main.java", |directory| command_in(directory, "java", &["Main.java"]));
 }
 
 /// Twenty servers at `PORT` of 127.0.2.1 and the following addresses, which respond with their number.
@@ -119,13 +120,13 @@ assert len(reached) == 20, reached
 #[test]
 #[ignore = "needs Debian's python3-grpcio"]
 fn grpc_reaches_all_of_twenty_servers() {
-    let settings = code_blocks::of_section("applications.md", "gRPC").remove(0);
+    let [settings, client] = code_blocks::of_section("applications.md", "gRPC").try_into().unwrap();
     let agent = AgentBuilder::dev().flag(&format!("-hcl={settings}")).start();
     let port = free_port();
     for address in (1..=20).map(|number| format!("127.0.2.{number}")) {
         agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "ID": address, "Address": address}));
     }
     let servers = GRPC_SERVERS.replace("PORT", &port.to_string());
-    let client = example(("gRPC", 1), &agent, port);
+    let client = with_ports(&client, &agent, port);
     run_ok(clean_command("/usr/bin/python3").args(["-c", &format!("{servers}{client}{GRPC_CALLS}")]));
 }

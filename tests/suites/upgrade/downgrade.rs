@@ -1,4 +1,4 @@
-//! The two ways back to the release before, by the steps of `docs/backup.md#downgrade`.
+//! The two ways back to the release before, by the steps of `docs/production.md#downgrade`.
 
 use std::fs;
 

@@ -36,7 +36,7 @@ pub struct WatchParameters {
     pub service_id: String,
     /// Tags of the instances, for `service`.
     pub tag: Vec<String>,
-    /// Whether only healthy instances count, for `service`.
+    /// Whether only instances whose checks all pass count, for `service`.
     pub passingonly: bool,
     /// State of the checks, for `checks`.
     pub state: String,

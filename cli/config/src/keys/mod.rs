@@ -105,7 +105,7 @@ settings! {
     await_restore: Option<bool> { default_text: "unset", dev: "false", flags: &["await-restore"],
         help: "On servers: `true` makes an empty one wait for a snapshot, and never join a running cluster. `false` lets a new cluster [take over the agents of a lost one](recovery.md#a-server-starts-without-its-data) at once." }
     backup_interval: DurationNs => AgentOptions.backup_interval {
-        help: "Time between a server's [automatic backups](backup.md#automatic-backups). With 0 it takes one only before a restore." }
+        help: "Time between a server's [automatic backups](recovery.md#automatic-backups). With 0 it takes one only before a restore." }
     retry_join: Vec<String> { secret: true, flags: &["retry-join"],
         help: "Agents to join. Attempts continue until one is reached, and resume while a server or the leader is missing." }
     retry_interval: DurationNs => AgentOptions.lan.retry_join.interval { flags: &["retry-interval"],
@@ -174,7 +174,7 @@ settings! {
     recursors: Vec<String> { reload: Now, flags: &["recursor"],
         help: "Upstream DNS servers for names outside the agent's domains." }
     zones: BTreeMap<String, String> { reload: Now,
-        help: "Additional [zone files](recursors.md#zone-files) to serve: `\"corp.example\" = \"/etc/usher.d/corp.zone\"`." }
+        help: "Additional [zone files](dns-servers.md#zone-files) to serve: `\"corp.example\" = \"/etc/usher.d/corp.zone\"`." }
     dns_config: DnsConfig {}
     forward: BTreeMap<String, String> { reload: Now,
         help: "Local listen addresses, each forwarded to a service: `\"127.0.0.1:5432\" = \"db\"`." }
@@ -399,7 +399,7 @@ settings! {
     cookie_secret: String { secret: true, default_text: "random", reload: Now,
         help: "Secret of DNS cookies (RFC 9018): 32 hexadecimal digits, equal on servers behind one address." }
     keys: BTreeMap<String, String> { secret: true, reload: Now,
-        help: "TSIG keys with which clients [sign queries](encrypted-dns.md#tsig): `laptop = \"hmac-sha256:SECRET\"`." }
+        help: "TSIG keys with which clients [sign queries](dns-extensions.md#tsig): `laptop = \"hmac-sha256:SECRET\"`." }
     dnssec: Dnssec {}
     updates: Vec<String> { reload: Now,
         help: "Clients that may register by DNS: `key:NAME`, `cert:NAME`, and networks over TCP." }
@@ -410,7 +410,7 @@ settings! {
     log_queries: bool => DnsPolicy.log_queries {
         reload: Now, debug: "DNSLogQueries", help: "Write a log line for each query." }
     history: bool { default: "true", debug: "DNSHistory",
-        help: "Keep an hour of [query history](troubleshooting.md#query-history): the clients that query each name, and the changes of its instances." }
+        help: "Keep an hour of [query history](troubleshooting.md#find-the-affected-clients): the clients that query each name, and the changes of its instances." }
     // Without effect, but `/v1/agent/self` shows it.
     io_uring: bool { default: "true", debug: "DNSIOUring" }
     udp_backend: String { default_text: "`batched` on Linux, else `hickory`",
@@ -441,7 +441,7 @@ settings! {
     pub(crate) struct Dnssec {}
     enabled: bool { help: "Sign answers. Enable it on every server before any other agent." }
     sign_transfers: bool {
-        help: "Also sign [zone transfers](zone-transfers.md#signed-zone-transfers), for secondary servers that answer validating resolvers." }
+        help: "Also sign [zone transfers](dns-servers.md#content-of-the-zone), for secondary servers that answer validating resolvers." }
     algorithm: String { default: "ecdsap256sha256",
         help: "Algorithm of the signing keys: `ecdsap256sha256` or `ed25519`." }
     zsk_lifetime: DurationNs { default: "720h",
@@ -471,7 +471,7 @@ settings! {
     block_endpoints: Vec<String> => ApiOptions.block_endpoints { reload: Now, debug: "HTTPBlockEndpoints",
         help: "Prefixes of paths that are refused." }
     host_names: Vec<String> => ApiOptions.host_names { reload: Now, debug: "HTTPHostNames",
-        help: "Further names of the agent, for [browsers](web-page.md#security-and-reverse-proxies) and for the [certificate of a secured server](security.md#connect-from-another-host)." }
+        help: "Further names of the agent, for [browsers](production.md#web-ui) and for the [certificate of a secured server](security.md#connect-from-another-host)." }
     idle_timeout: DurationNs => ApiOptions.idle_timeout { reload: Now, debug: "HTTPIdleTimeout",
         help: "Timeout for idle connections and for reading request headers. 0 for no limit." }
     max_header_bytes: usize => ApiOptions.max_header_bytes { reload: Now,

@@ -33,7 +33,11 @@ impl SettingGroup for WatchConfig {
             ),
             used("name", ValueType::String, "Name of the events to watch, for the type `event`. The default is all."),
             used("tag", ValueType::StringOrList, "Tags that instances must have, for the type `service`."),
-            used("passingonly", ValueType::Bool, "Include only healthy instances, for the type `service`."),
+            used(
+                "passingonly",
+                ValueType::Bool,
+                "Include only instances whose checks all pass, for the type `service`.",
+            ),
             used("filter", ValueType::String, "Filter expression, for types that return a list from the catalog."),
             used("stale", ValueType::Bool, "Let any server respond, not only the leader."),
             SettingKey { default_text: "the agent's", ..used("datacenter", ValueType::String, "Datacenter to query.") },

@@ -1,23 +1,13 @@
-//! Compares the manual with the settings: each setting has one row with its description, and no key is unknown. A row is on
-//! the page of its feature, or in `configuration.md`, which also has an index of the others.
+//! Compares `docs/configuration.md` with the settings: each setting has one row with its description, and no key is unknown.
 //!
-//! With `USHER_WRITE_DOCS=1` the test writes the rows and the index instead. A new row needs only its keys (``| `key` |``).
+//! With `UPDATE_EXPECT=1` the test writes the rows instead. A new row needs only its keys (``| `key` |``).
 
-use std::{collections::BTreeSet, fs, path::PathBuf};
+use std::collections::BTreeSet;
 
 use crate::{
     key::{KeyEffect, KeyTable, Reload, SettingKey, ValueType},
     keys::AGENT_TABLE,
 };
-
-const MAIN_PAGE: &str = "configuration.md";
-/// The head of the index, which the list follows.
-const INDEX: &str = "| Settings | Page |\n|---|---|\n";
-const LIST: &str = "\n## Accepted without effect\n";
-
-fn manual() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs")
-}
 
 /// The parts of a text that are in backticks.
 fn quoted(text: &str) -> Vec<&str> {
@@ -120,71 +110,21 @@ fn with_current_rows(text: &str) -> (String, Vec<String>) {
     (current, documented)
 }
 
-fn compare_or_write(name: &str, page: &str, expected: &str) {
-    if page != expected && std::env::var_os("USHER_WRITE_DOCS").is_some() {
-        fs::write(manual().join(name), expected).unwrap();
-        return;
-    }
-    for (line, expected) in page.lines().zip(expected.lines()) {
-        assert_eq!(line, expected, "USHER_WRITE_DOCS=1 writes {name}");
-    }
-}
-
-/// Checks the pages of features. Returns the keys of each, by a link to it.
-fn check_feature_pages() -> Vec<(String, Vec<String>)> {
-    let paths: BTreeSet<PathBuf> = fs::read_dir(manual()).unwrap().map(|entry| entry.unwrap().path()).collect();
-    let mut pages = Vec::new();
-    for path in paths.iter().filter(|path| path.extension() == Some("md".as_ref()) && !path.ends_with(MAIN_PAGE)) {
-        let (name, page) = (path.file_name().unwrap().to_str().unwrap(), fs::read_to_string(path).unwrap());
-        let (expected, keys) = with_current_rows(&page);
-        if !keys.is_empty() {
-            compare_or_write(name, &page, &expected);
-            let title = page.lines().next().unwrap().trim_start_matches("# ");
-            pages.push((format!("[{title}]({name}#options)"), keys));
-        }
-    }
-    pages
-}
-
-/// A page's row in the index. A table of several keys stands for them if the page has all that are `documented`.
-fn index_row(link: &str, keys: &[String], documented: &[String]) -> String {
-    let count = |keys: &[String], table: &str| keys.iter().filter(|key| key.starts_with(table)).count();
-    let mut names = Vec::new();
-    for key in keys {
-        let mut tables = key.match_indices('.').map(|(dot, _)| &key[..=dot]);
-        let whole = tables.find(|table| count(keys, table) > 1 && count(keys, table) == count(documented, table));
-        let name = whole.map_or(key.clone(), |table| format!("{table}*"));
-        if !names.contains(&name) {
-            names.push(name);
-        }
-    }
-    format!("| `{}` | {link} |\n", names.join("`, `"))
-}
-
 #[test]
 fn every_setting_is_documented_as_it_describes_itself() {
-    let pages = check_feature_pages();
-    let page = fs::read_to_string(manual().join(MAIN_PAGE)).unwrap();
-    let (tables, rest) = page.split_once(INDEX).expect("an index follows the tables");
-    let (_, list) = rest.split_once(LIST).expect("the page ends in a list of keys without effect");
-    let (tables, mut documented) = with_current_rows(tables);
-    documented.extend(pages.iter().flat_map(|(_, keys)| keys.clone()));
-    let index: String = pages.iter().map(|(link, keys)| index_row(link, keys, &documented)).collect();
-    compare_or_write(MAIN_PAGE, &page, &format!("{tables}{INDEX}{index}{LIST}{list}"));
+    let page = expect_test::expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md")];
+    let (text, documented) = with_current_rows(&page.data());
+    page.assert_eq(&text);
 
-    let without_effect = quoted(list);
     let mut keys = Vec::new();
     all(AGENT_TABLE, "", &mut BTreeSet::new(), &mut keys);
     assert!(keys.len() > 200, "the keys are found");
     for (path, key) in keys {
-        let listed = without_effect.contains(&path.as_str());
+        // The page describes these in a sentence.
+        let repeats_another = key.help.starts_with("Deprecated name")
+            || ["tls.https.", "tls.internal_rpc."].iter().any(|table| path.starts_with(table));
         let rows = documented.iter().filter(|it| **it == path).count();
-        assert_eq!(rows + usize::from(listed), 1, "{path} stands in one place of the manual");
-        assert!(takes_effect(key) || listed, "{path} takes no effect");
-        assert_eq!(key.help.is_empty(), listed, "{path} says what it is for if it has an effect");
-    }
-    for path in without_effect {
-        // This key has a dot in its name.
-        assert!(find(path).is_some() || path == "telemetry.disable_compat_1.9", "{path} is no key");
+        assert_eq!(rows, usize::from(!key.help.is_empty() && !repeats_another), "rows of {path} in the manual");
+        assert!(takes_effect(key) || key.help.is_empty(), "{path} takes no effect");
     }
 }

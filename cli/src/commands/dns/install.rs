@@ -37,6 +37,10 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// that fails. It refuses a host on which the route would affect other names. It updates an earlier installation and keeps
 /// its mechanism and its domains, installs no packages, and needs root.
 ///
+/// With systemd-resolved it creates the interface usher0 (203.0.113.1). dnsmasq and Unbound get the file
+/// usher-dns.conf, and Unbound may then query loopback addresses for any zone. Other Linux hosts get the relay. Without
+/// systemd it is the only name server only with NET_ADMIN and SYS_ADMIN, and logs to /var/lib/usher-dns/relay.log.
+///
 /// Examples:
 ///     sudo usher dns install
 ///     usher dns install -dry-run

@@ -26,6 +26,9 @@ const MAX_CLIENTS: usize = 3;
 /// last query has failed come first. Names that do not exist are listed
 /// separately, each with a suggested correction.
 ///
+/// With ACLs, the names of a service need service:read, other names agent:read, and clients node:read. A resolver
+/// between a client and the agent appears as the client.
+///
 /// Examples:
 ///     usher dns top
 ///     usher dns top -node=app1

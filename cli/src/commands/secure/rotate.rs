@@ -34,6 +34,9 @@ const GOES_ON: &str = "The rotation continues in the background, and the old sec
 /// running agents have new ones. The rotation continues if the command is interrupted. Tokens that you created stay
 /// valid.
 ///
+/// A host that joined with secure/join-clients and is down meanwhile needs a ticket. Services that were registered with
+/// a replaced token must be registered again.
+///
 /// Examples:
 ///     usher secure rotate -dry-run
 ///     usher secure rotate

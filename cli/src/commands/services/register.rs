@@ -42,6 +42,10 @@ use crate::{
 /// A check may omit the service's address: -check-http=/health, -check-tcp=5432, or -check-tcp=true for the service's
 /// own port.
 ///
+/// Under -exec only the command gets signals, so let a shell exec it, and prefer node to npm. Outside a terminal,
+/// processes that outlive it are ended. If the agent refuses the first registration, the command does not start. The
+/// next instance with the same ID inherits maintenance.
+///
 /// Examples:
 ///     usher services register -name=web -port=8080 -tag=blue -meta=version=3
 ///     usher services register -name=web -port=8080 -check-http=/health

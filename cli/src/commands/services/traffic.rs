@@ -21,6 +21,11 @@ use crate::{
 /// agent, and replaces the service's former shares. A limit of addresses lasts through such changes. With only a service,
 /// shows the rules that apply to it. Without arguments, lists all rules.
 ///
+/// A service gets its shares and its limit each from the rule for its name, or else for the longest prefix such as
+/// 'web*'. A rule has up to eight tags. Each A or AAAA answer has one version, and SRV answers express the shares as
+/// weights. The TTL is then at most a second. Shares do not apply while the service fails open. Zone transfers have
+/// every version with a share above 0.
+///
 /// Examples:
 ///     usher services traffic web v2=10
 ///     usher services traffic web v2=100

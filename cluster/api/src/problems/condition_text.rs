@@ -122,3 +122,22 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
     };
     ConditionText { severity, summary, advice }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_condition_is_documented() {
+        const HEAD: &str = "| Condition | Meaning and advice |\n|---|---|\n";
+        let page = expect_test::expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/conditions.md")];
+        let text = page.data();
+        let (introduction, _) = text.split_once(HEAD).expect("the page ends in a table");
+        let row = |kind: &ConditionKind| {
+            let ConditionText { severity, summary, advice } = text_of(*kind);
+            let emphasis = if severity == Critical { "**" } else { "" };
+            format!("| `{}` | {emphasis}{summary}.{emphasis} {advice} |\n", kind.name())
+        };
+        page.assert_eq(&format!("{introduction}{HEAD}{}", ConditionKind::ALL.iter().map(row).collect::<String>()));
+    }
+}

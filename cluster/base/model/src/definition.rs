@@ -110,7 +110,7 @@ const DEFINITION_KEYS: [SettingKey; 5] = [
     used(
         "checks",
         ValueType::ObjectList(RawCheck::TABLE),
-        "[Checks](health-checks.md#options) of the service. `service.check` is a single one.",
+        "[Checks](configuration.md#checks) of the service. `service.check` is a single one.",
     ),
     used("lease", ValueType::Duration, "DNS returns the instance only while its lease is renewed within this time."),
     SettingKey {

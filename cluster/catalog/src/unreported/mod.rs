@@ -5,6 +5,9 @@
 //! ```
 //!
 //! A record has checksums in place of names. A reader can use only what its copy has, so gossip admits no address.
+//!
+//! A state is absolute, so it fits a copy of any age. An instance that the copy lacks makes its service uncertain, so that no
+//! name of it is denied. If the states do not fit into the datagram, the tag `unreported` lists the losses in a short form.
 
 pub(crate) mod overlay;
 pub(crate) mod roles;

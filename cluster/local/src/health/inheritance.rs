@@ -2,6 +2,10 @@
 //!
 //! A restart within the grace extends its time once. The deadline is stored with the result, so that further starts
 //! extend nothing: only a heartbeat or a successful run does.
+//!
+//! A TTL check gets one TTL. Any other gets the grace and three intervals, or one more than `failures_before_critical`. After a
+//! longer downtime than the grace, the time counts from the stop. After a boot only the TTL checks of the node itself keep
+//! their results.
 
 use std::{
     path::PathBuf,

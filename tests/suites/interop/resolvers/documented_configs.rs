@@ -17,7 +17,7 @@ pub(crate) fn block(begins: &str) -> String {
 
 /// The documented configuration of a secondary, with a line that begins with `begins`.
 pub(crate) fn secondary(begins: &str, port: u16, secret: &str) -> String {
-    block_of("zone-transfers.md", begins).replace(PORT, &port.to_string()).replace("SECRET", secret)
+    block_of("dns-servers.md", begins).replace(PORT, &port.to_string()).replace("SECRET", secret)
 }
 
 pub(crate) fn block_of(page: &str, begins: &str) -> String {

@@ -23,7 +23,7 @@ use crate::{
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const UNRESOLVED_HINT: &str =
-    if cfg!(target_os = "macos") { " (macOS may need the agent on port 53: see docs/systems.md#macos)" } else { "" };
+    if cfg!(target_os = "macos") { " (macOS may need the agent on port 53: see docs/install.md#macos)" } else { "" };
 
 /// A host, apart from the files that a plan changes.
 pub trait HostAccess: CommandRunner {

@@ -10,6 +10,11 @@
 //!
 //! The last state lasts because its evidence ends with it. A container also copies the file before its network exists, and so
 //! before it can be probed.
+//!
+//! The relay must be alone because musl asks all servers at once, and c-ares turns to the next one after any SERVFAIL. So the
+//! server of a VPN client is hidden, too. A line that is added above the relay's stays, behind three lines for the relay,
+//! because such clients look for it when they disconnect. The keeper leaves the file alone once another resolver has taken it
+//! over.
 
 mod containers;
 mod firewall;

@@ -210,7 +210,7 @@ const LOCALITY: &KeyTable = &object(
     "Locality",
     &[
         used("region", ValueType::String, "Region of the instance. Without region and zone it has those of its agent."),
-        used("zone", ValueType::String, "[Availability zone](zones.md) of the instance."),
+        used("zone", ValueType::String, "[Availability zone](dns.md#availability-zones) of the instance."),
     ],
 );
 

@@ -7,6 +7,9 @@
 //! ```
 //!
 //! A service that returns from `Removed` is on probation: its check passes for any program at the same address and port.
+//!
+//! It can return until it has been critical for a minute, unless it has a lease, the agent has restarted, or another service
+//! has registered its address and port since the check last passed.
 
 mod event;
 
