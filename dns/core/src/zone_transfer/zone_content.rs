@@ -93,7 +93,7 @@ impl ZonePart {
     }
 }
 
-/// What a part has read besides its own entry, by following an alias to a name of ours.
+/// The dependencies of a part besides its own entry, from aliases to names of ours.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AliasSource {
     /// A node that exists.

@@ -1,4 +1,4 @@
-//! What each metric means, for Prometheus' `# HELP` and for `docs/metrics.md`. Pure.
+//! Descriptions of the metrics, for Prometheus' `# HELP` and for `docs/metrics.md`. Pure.
 
 /// Names without the prefix, in order. `*` stands for the rest of a name.
 const DESCRIPTIONS: &[(&str, &str)] = &[
