@@ -18,9 +18,9 @@ use crate::{Consensus, RaftStartError, types::RaftNode, wait_until_stopped};
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Responses to one round of introductions, by the Raft id that was asked for.
-struct Answers(Vec<(u64, Option<IntroductionAnswer>)>);
+struct IntroductionAnswers(Vec<(u64, Option<IntroductionAnswer>)>);
 
-impl Answers {
+impl IntroductionAnswers {
     fn received(&self) -> impl Iterator<Item = (u64, &IntroductionAnswer)> {
         self.0.iter().filter_map(|(raft_id, answer)| Some((*raft_id, answer.as_ref()?)))
     }
@@ -116,17 +116,17 @@ impl Consensus {
         ));
     }
 
-    async fn introduce_to_all(&self, is_refused: bool) -> Answers {
+    async fn introduce_to_all(&self, is_refused: bool) -> IntroductionAnswers {
         let introduction = Introduction { server: Some(self.addresses.own().clone()), is_refused };
         let answers = self.addresses.possible_places().into_iter().map(async |(raft_id, address)| {
             (raft_id, self.introduce((raft_id, &address), &introduction, INTRODUCTION_TIME).await)
         });
-        Answers(join_all(answers).await)
+        IntroductionAnswers(join_all(answers).await)
     }
 
     /// The running holder of this server's Raft id, by a configuration that is not older than the one here. A holder believes
     /// only the servers that it lists: others may be a copy of the whole cluster.
-    fn find_rival<'a>(&self, answers: &'a Answers) -> Option<&'a RaftNode> {
+    fn find_rival<'a>(&self, answers: &'a IntroductionAnswers) -> Option<&'a RaftNode> {
         let is_holder = self.addresses.check_own_holder().is_ok();
         let is_credible = |(raft_id, answer): &(u64, &IntroductionAnswer)| {
             let listed = self.addresses.settled_entry(*raft_id);
@@ -136,7 +136,7 @@ impl Consensus {
         answers.received().filter(is_credible).find_map(|(_, answer)| answer.rival.as_ref())
     }
 
-    fn with_census<T>(&self, answers: &Answers, decide: impl FnOnce(&VoterCensus<'_>) -> T) -> T {
+    fn with_census<T>(&self, answers: &IntroductionAnswers, decide: impl FnOnce(&VoterCensus<'_>) -> T) -> T {
         let responses = answers.received().map(|(raft_id, answer)| VoterResponse {
             raft_id,
             server: &answer.server,

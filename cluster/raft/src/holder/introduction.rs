@@ -1,15 +1,18 @@
 //! The request by which two servers tell each other who they are, whatever their configurations say.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::{AddrParseError, SocketAddr},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
+use tokio::time::{error::Elapsed, timeout};
 use usher_net::transport::{
     frame::RpcFrame,
     handshake::{Handshake, RpcType},
-    link::{LinkConfig, RpcLink},
+    link::{LinkConfig, LinkError, RpcLink},
 };
 
 use super::{
@@ -58,6 +61,19 @@ pub(crate) struct IntroductionAnswer {
     pub(super) is_established: bool,
 }
 
+/// Why a request has no usable response.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    #[error(transparent)]
+    Address(#[from] AddrParseError),
+    #[error(transparent)]
+    Codec(#[from] CodecError),
+    #[error(transparent)]
+    Link(#[from] LinkError),
+    #[error(transparent)]
+    Timeout(#[from] Elapsed),
+}
+
 impl Consensus {
     /// Sends an introduction to the server with a Raft id at an address. `None` if no such server responds there.
     pub(super) async fn introduce(
@@ -66,9 +82,15 @@ impl Consensus {
         introduction: &Introduction,
         deadline: Duration,
     ) -> Option<IntroductionAnswer> {
-        let body = codec::encode(RecordKind::Introduction, introduction).ok()?;
-        let frame = self.request_once((raft_id, address), wire::INTRODUCE, body.into(), deadline).await?;
-        codec::decode(RecordKind::IntroductionAnswer, &frame.body).ok()
+        let exchange = async {
+            let body = codec::encode(RecordKind::Introduction, introduction)?;
+            let frame = self.request_once((raft_id, address), wire::INTRODUCE, body.into(), deadline).await?;
+            Ok(codec::decode(RecordKind::IntroductionAnswer, &frame.body)?)
+        };
+        let log = |error: &RequestError| {
+            tracing::debug!(target: "agent.server.raft", "The server at {address} did not identify itself: {error}");
+        };
+        exchange.await.inspect_err(log).ok()
     }
 
     async fn request_once(
@@ -77,11 +99,11 @@ impl Consensus {
         kind: u8,
         body: Bytes,
         deadline: Duration,
-    ) -> Option<RpcFrame> {
-        let address: SocketAddr = address.parse().ok()?;
+    ) -> Result<RpcFrame, RequestError> {
+        let address: SocketAddr = address.parse()?;
         let handshake = Handshake { rpc_type: RpcType::Raft, sender: self.raft_id, target: raft_id };
         let mut request = RpcLink::open(&self.transport, address, handshake, LINK_CONFIG).request(kind, body);
-        timeout(deadline, request.answer()).await.ok()?.ok()
+        Ok(timeout(deadline, request.answer()).await??)
     }
 
     /// Responds to the introduction of a server with the Raft id `sender`.
@@ -154,8 +176,9 @@ impl Consensus {
                 return true;
             }
             self.refused_copies.record(&claimant, &listed);
-            if self.request_once(copy, wire::DUPLICATE_ID, listed.to_string().into(), PROBE_TIME).await.is_none() {
-                tracing::debug!(target: "agent.server.raft", "{claimant} was not notified");
+            if let Err(error) = self.request_once(copy, wire::DUPLICATE_ID, listed.to_string().into(), PROBE_TIME).await
+            {
+                tracing::debug!(target: "agent.server.raft", "{claimant} was not notified: {error}");
             }
             true
         })

@@ -116,7 +116,8 @@ pub(super) struct LinkGroup {
 }
 
 /// Reason a request has no reply.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
 pub struct LinkError {
     /// Whether sending had begun.
     pub sent: bool,
