@@ -13,10 +13,11 @@ pub struct TextDecodeError {
 pub fn decode_text(bytes: &[u8]) -> Result<String, TextDecodeError> {
     let (text, _, has_errors) = encoding_rs::UTF_8.decode(bytes);
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    match text.split_once(char::REPLACEMENT_CHARACTER).filter(|_| has_errors) {
-        Some((valid, _)) => Err(TextDecodeError { line: 1 + valid.matches('\n').count() }),
-        None => Ok(text),
+    if has_errors {
+        let valid = text.chars().take_while(|&it| it != char::REPLACEMENT_CHARACTER);
+        return Err(TextDecodeError { line: 1 + valid.filter(|&it| it == '\n').count() });
     }
+    Ok(text)
 }
 
 /// Decodes a file whose invalid characters do no harm.
