@@ -140,7 +140,10 @@ impl<'a> ServiceLookup<'a, '_> {
                     let at_own_name = self.address_at_own_name(host, rendered, family);
                     let Some(address) = at_own_name.or_else(|| self.loopback_of_named_node(rendered)) else {
                         is_turn_of_alias |= at == 0;
-                        alias = alias.or(Some(host));
+                        let drawn = DrawnInstance { rendered, rank };
+                        if alias.is_none_or(|(_, chosen)| self.is_better_alias(drawn, chosen)) {
+                            alias = Some((host, drawn));
+                        }
                         continue;
                     };
                     (address, record_key(address))
@@ -174,7 +177,7 @@ impl<'a> ServiceLookup<'a, '_> {
                 break;
             }
         }
-        match alias {
+        match alias.map(|(host, _)| host) {
             Some(host) if is_turn_of_alias && is_rfc_mode && self.context.is_for_client && !out.answers.is_empty() => {
                 self.replace_addresses(host, picker, out);
             }
@@ -184,6 +187,15 @@ impl<'a> ServiceLookup<'a, '_> {
             Some(host) if out.answers.is_empty() && !out.is_incomplete => self.add_alias(host, picker, out),
             _ => {}
         }
+    }
+
+    /// A client gets the host name that is drawn first. A zone has one for all clients: the heaviest of the largest share.
+    fn is_better_alias(&self, drawn: DrawnInstance<'_>, chosen: DrawnInstance<'_>) -> bool {
+        let traffic = |instance: DrawnInstance<'_>| {
+            let group = self.selection.group_of(instance.rendered);
+            (group.and_then(|group| self.selection.rules.traffic_share(&group)), instance.rank.weight)
+        };
+        !self.context.is_for_client && traffic(drawn) > traffic(chosen)
     }
 
     /// Answers with the addresses of a host name instead, if it has any. Instances at the names of their nodes thus share the

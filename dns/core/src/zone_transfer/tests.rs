@@ -673,16 +673,45 @@ fn weighted(mut service: Service, weight: i64) -> Service {
     service
 }
 
+fn tagged(service: Service, tag: &str) -> Service {
+    Service { tags: vec![tag.into()], ..service }
+}
+
+fn give_share(pattern: &str, tag: &str, percent: u8) -> Command {
+    let shares = vec![TrafficShare { tag: tag.into(), percent }];
+    Command::Traffic(RuleChange::Set(TrafficRule { pattern: pattern.into(), shares, addresses: 0, until: None }))
+}
+
 #[test]
-fn the_alias_of_a_service_is_its_heaviest_instance() {
+fn the_alias_of_a_service_is_the_heaviest_instance_of_the_largest_share() {
     let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
     for name in (0..8).map(|number| format!("s{number}")) {
-        for (host, weight) in [("main", 1000), ("canary", 1)] {
+        for (host, tag, weight) in [("main", "v1", 100), ("light", "v1", 99), ("canary", "v2", 1000)] {
             let instance = service(&format!("{name}-{host}"), &name, &format!("{host}.example"));
-            fixture.register("n1", "10.0.0.1", Some(weighted(instance, weight)));
+            fixture.register("n1", "10.0.0.1", Some(tagged(weighted(instance, weight), tag)));
         }
-        assert_eq!(fixture.published(&format!("{name}.service.consul. 0 IN CNAME ")), ["main.example."]);
+        let alias = format!("{name}.service.consul. 0 IN CNAME ");
+        assert_eq!(fixture.published(&alias), ["canary.example."]);
+        for (percent, host) in [(10, "main.example."), (60, "canary.example.")] {
+            fixture.apply(give_share(&name, "v2", percent));
+            assert_eq!(fixture.published(&alias), [host], "{percent}");
+        }
     }
+}
+
+#[test]
+fn a_list_that_is_cut_has_light_instances_too() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    for (tag, network, weight, count) in [("v1", 1, 10, 110), ("v2", 2, 9, 20)] {
+        for number in 0..count {
+            let instance = service(&format!("{tag}-{number}"), "large", &format!("10.{network}.0.{number}"));
+            fixture.register("n2", "10.0.0.2", Some(tagged(weighted(instance, weight), tag)));
+        }
+    }
+    fixture.apply(give_share("large", "v2", 10));
+    let addresses = fixture.published("large.service.consul. 0 IN A 10.2.").len();
+    let targets = fixture.published("large.service.consul. 0 IN SRV ").iter().filter(|it| it.contains(" 0a02")).count();
+    assert!(addresses >= 10 && targets >= 10, "{addresses} {targets}");
 }
 
 #[test]

@@ -8,7 +8,7 @@
 //!
 //! A zone has the first instances of a fixed order instead: it is the same on every server, and a change moves no other one.
 
-use std::{cmp::Reverse, ops::Range};
+use std::ops::Range;
 
 use rand::{RngExt as _, rngs::SmallRng};
 use usher_invariant::DebugUnwrap as _;
@@ -79,7 +79,7 @@ impl InstanceDraw {
         Some(instance)
     }
 
-    /// The same in the fixed order, in which heavier instances come first.
+    /// The same in the fixed order. It ignores weights, so that a list that is cut has light instances, too.
     pub(in crate::answer) fn get_in_fixed_order(
         &mut self,
         at: usize,
@@ -90,9 +90,7 @@ impl InstanceDraw {
             self.start_tier(selection)?;
             let positions = self.classes.first()?.instances.start as usize..self.classes.last()?.instances.end as usize;
             self.drawn.extend_from_slice(selection.instances.get(positions)?);
-            let key = |it: &SelectedInstance| {
-                (it.rank.priority, Reverse(it.rank.weight), service.order_key(it.location), it.location)
-            };
+            let key = |it: &SelectedInstance| (it.rank.priority, service.order_key(it.location), it.location);
             self.drawn.get_mut(at..)?.sort_by_cached_key(key);
         }
         self.drawn.get(at).copied()

@@ -219,6 +219,11 @@ impl SelectionRules {
         (self.draws_group && is_divided).then(|| self.share_of(self.pool_of(group)))
     }
 
+    /// The share of the traffic group to which these instances belong, 0 to 1.
+    pub(in crate::answer) fn traffic_share(&self, group: &InstanceGroup) -> Option<f64> {
+        Some(self.traffic_of(group)?.share)
+    }
+
     pub(crate) fn zones_of(&self, group: &InstanceGroup) -> Option<&ZoneShares> {
         self.traffic_of(group)?.zones.as_ref()
     }
