@@ -121,8 +121,10 @@ impl MessageLimit {
         Self { opt, max_without_opt: self.max_without_opt.min(self.max.saturating_sub(opt)), ..self }
     }
 
-    pub(crate) fn of_answers(&self) -> AnswerLimit {
-        AnswerLimit { answers_max: self.answers_max, records_max: self.max / ANSWER_MIN, is_sample: !self.is_stream }
+    /// With [`TcPolicy::Always`] a client relies on a response without TC to have all records.
+    pub(crate) fn of_answers(&self, truncation: TcPolicy) -> AnswerLimit {
+        let is_sample = !self.is_stream && truncation != TcPolicy::Always;
+        AnswerLimit { answers_max: self.answers_max, records_max: self.max / ANSWER_MIN, is_sample }
     }
 
     /// Whether a message of `length` bytes before its OPT record is sent as it is.

@@ -17,7 +17,7 @@ use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     explain::ExplainQuery,
     instance_query::InstanceQuery,
-    policy::DnsPolicy,
+    policy::{DnsPolicy, TcPolicy},
     responder::{Responder, ResponderOutcome},
 };
 use usher_model::{
@@ -489,6 +489,18 @@ fn an_answer_over_udp_has_an_address_as_often_as_its_weight_is_a_part_of_the_hig
     }
     for question in ["even.service.consul A", "web.service.consul A tcp", "web.service.consul SRV edns=1232"] {
         assert_eq!(percents(question), [100; 3], "{question}");
+    }
+}
+
+/// gRPC reads only addresses, and repeats a query over TCP only after TC.
+#[test]
+fn with_enable_truncate_no_weight_omits_an_address() {
+    let mut fixture = DnsFixture::new(DnsPolicy { truncation: TcPolicy::Always, ..DnsPolicy::default() });
+    for (number, weight) in [(1, 1000), (2, 1), (3, 1)] {
+        fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), weighted(service("web", "", 80), weight, 1));
+    }
+    for question in ["web.service.consul A", "web.service.consul A edns=1232"] {
+        assert_eq!(values(&fixture, question).len(), 3, "{question}");
     }
 }
 

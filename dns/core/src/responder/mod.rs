@@ -231,7 +231,14 @@ impl Responder {
         let Self { request, picker, answer_buffer, cache, response_signer, write_buffers, exit } = self;
         let asked = ClientRequest { request, client, context };
         let mut response = answer_buffer.take();
-        answer(request, client.address, limit.of_answers(), context, picker, &mut response);
+        answer(
+            request,
+            client.address,
+            limit.of_answers(context.config.policy.truncation),
+            context,
+            picker,
+            &mut response,
+        );
         // A forwarded query keeps its signature: the recursor may know the key (RFC 8945 5.5).
         let unknown_key = request.tsig.as_deref().filter(|_| !response.forward);
         let written = match (unknown_key, response.take_needed_lookup(), response.failure) {
