@@ -69,7 +69,7 @@ settings! {
     restart_grace: DurationNs => AgentOptions.restart_grace {
         help: "[Time](outages.md#an-agent-restarts) for which this agent's instances and sessions remain after it stops without leaving the cluster. At most 30m." }
     rollout_revision: String => AgentOptions.rollout_revision {
-        help: "Revision of this agent's deployment, such as that of a pod template, for the [readiness probe of rollouts](kubernetes.md#rolling-updates)." }
+        help: "Revision of this agent's deployment, such as that of a pod template, for [rolling updates](kubernetes.md#rolling-updates)." }
     skip_leave_on_interrupt: Option<bool> { default_text: "`false` on clients, `true` on servers",
         help: "Do not leave the cluster on SIGINT." }
     run_unprotected: bool {
