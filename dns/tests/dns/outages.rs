@@ -122,6 +122,15 @@ fn the_most_specific_rule_in_force_applies() {
     }
 }
 
+#[test]
+fn no_weight_omits_a_healthy_instance_of_a_name_that_fails_open() {
+    let mut fixture = fixture();
+    fixture.add("n1", "10.0.0.1", Service { draining: true, ..service("web", "", 80) });
+    (2..=4).for_each(|number| fail(&mut fixture, number));
+    set_rule(&mut fixture, "web", 100, None);
+    assert_eq!(fixture.message(&format!("{WEB} A edns=1232")).1.answers.len(), 4);
+}
+
 fn present(presence: HostPresence) -> HostView {
     HostView { presence, ..HostView::default() }
 }

@@ -122,7 +122,9 @@ impl<'a> ServiceLookup<'a, '_> {
         let mut first_priority = None;
         // Whether a host name is drawn first, and all further instances have registered names, too.
         let mut is_turn_of_alias = false;
-        // They use up the limit of answers, which thus bounds the work.
+        // While a name fails open, weights do not say which instances work.
+        let is_sample = self.query.is_sample && !self.selection.fails_open();
+        // Omitted instances use up the limit of answers, which thus bounds the work.
         let mut omitted = 0;
         for at in 0.. {
             let Some(DrawnInstance { rendered, rank }) = self.pick(at, picker) else { break };
@@ -161,7 +163,7 @@ impl<'a> ServiceLookup<'a, '_> {
                 out.is_incomplete = true;
                 break;
             }
-            if self.query.is_sample && !out.answers.is_empty() && !picker.draw.keeps(rank.weight, &mut picker.rng) {
+            if is_sample && !out.answers.is_empty() && !picker.draw.keeps(rank.weight, &mut picker.rng) {
                 omitted += 1;
                 continue;
             }
