@@ -56,7 +56,7 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(1500);
 pub(super) enum DriverCommand {
     /// Build the request that joins the pool of the member at this address.
     BuildJoinRequest(JoinReason, SocketAddr, oneshot::Sender<ExchangeRequest>),
-    /// Ping the member at this address, and reply at its next datagram.
+    /// Ping the member at this address, and reply at its next ack. Other datagrams do not show that it hears this one.
     Ping(SocketAddr, oneshot::Sender<()>),
     /// See [`GossipCore::spread_own_record`].
     SpreadOwnRecord(oneshot::Sender<ExchangeRequest>),
@@ -114,7 +114,7 @@ pub(super) struct GossipDriver {
     pub(super) request_permits: Arc<Semaphore>,
     /// Callers that wait until this member has left.
     pub(super) leave_waiters: Vec<oneshot::Sender<()>>,
-    /// Callers that wait for a datagram of the member at an address.
+    /// Callers that wait for an ack of the member at an address.
     pub(super) ping_waiters: Vec<(SocketAddr, oneshot::Sender<()>)>,
 }
 

@@ -18,7 +18,7 @@ impl GossipCore {
         self.outputs.push(CoreOutput::Datagram { to: dst.address(), payload });
     }
 
-    /// Asks the member at this address for a datagram.
+    /// Asks the member at this address for an ack.
     pub(crate) fn ping(&mut self, address: SocketAddr) {
         if let Some(member) = self.foca_member(address).map(|member| *member.id()) {
             self.send_directly(member, Message::Ping(0), &[]);

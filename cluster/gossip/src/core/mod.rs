@@ -29,7 +29,7 @@ mod suspicions;
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
-use foca::{Foca, State};
+use foca::{Foca, Header, Message, State};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
 use usher_model::coordinate::CoordinateEstimator;
@@ -275,16 +275,16 @@ impl GossipCore {
         }
     }
 
-    /// Handles a datagram without its envelope.
+    /// Handles a datagram without its envelope. If it is an ack, returns the address of its sender.
     pub(super) fn on_datagram(&mut self, now: Instant, payload: &[u8]) -> Option<SocketAddr> {
         self.observe_inbound(now);
-        let sender = self.handle_foca_data(now, payload);
+        let header = self.handle_foca_data(now, payload);
         self.observe_round_trip(now);
-        sender
+        header.filter(|header| matches!(header.message, Message::Ack(_))).map(|header| header.src.address())
     }
 
-    /// Handles a message of foca, received by UDP or TCP. Returns the address of the member that has sent it.
-    fn handle_foca_data(&mut self, now: Instant, payload: &[u8]) -> Option<SocketAddr> {
+    /// Handles a message of foca, received by UDP or TCP. Returns its header, unless it is dropped.
+    fn handle_foca_data(&mut self, now: Instant, payload: &[u8]) -> Option<Header<MemberIdentity>> {
         if self.has_left() {
             return None;
         }
@@ -310,7 +310,7 @@ impl GossipCore {
         self.evict_unknown_members();
         self.process_new_events(now);
         self.flush_effects(now);
-        Some(datagram.header.src.address())
+        Some(datagram.header)
     }
 
     /// Replaces the advertised tags.

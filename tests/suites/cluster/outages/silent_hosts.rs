@@ -44,6 +44,17 @@ fn hosts_that_reply_only_over_udp_are_not_silent() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
+fn hosts_that_send_but_hear_nothing_are_silent() {
+    let cluster = with_web(TestCluster::namespaces().servers(1).clients(4));
+    for name in CLIENTS {
+        cluster.network().cut_one_way(cluster.address("s1"), cluster.address(name));
+    }
+    cluster["s1"].wait_for_output("4 of 4 hosts became unreachable at once");
+    assert!(!cluster["s1"].log().contains(MARKED));
+}
+
+#[test]
 #[ignore = "needs time"]
 fn refusals_count_like_silence_and_only_an_operator_removes_a_host() {
     let mut cluster = with_web(TestCluster::loopback().servers(1).clients(5));
