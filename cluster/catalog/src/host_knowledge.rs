@@ -20,6 +20,8 @@ pub struct HostKnowledge {
     /// Its own node, with its registrations and the results of its checks.
     pub own_node: Option<Arc<NodeEntry>>,
     pub hosts: Arc<HostViews>,
+    /// The tags that the copy has had in this outage. The host that loses one may report before the host that gains it.
+    pub former_tags: Arc<ServiceTags>,
     pub new_addresses: NewAddressRule,
     /// Whether the copy is from before a long downtime. What it lacks may exist.
     pub is_old_file: bool,
@@ -34,6 +36,7 @@ pub struct HostKnowledge {
 }
 
 pub type HostViews = BTreeMap<NodeName, HostView>;
+pub type ServiceTags = BTreeMap<FoldedName, BTreeSet<String>>;
 
 /// All that an agent has learned of a host from gossip and from its own probes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

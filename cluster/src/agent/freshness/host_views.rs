@@ -12,7 +12,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use usher_catalog::{
-    knowledge::{AgentLocation, HostPresence, HostView, HostViews, network_of},
+    knowledge::{AgentLocation, HostPresence, HostView, HostViews, ServiceTags, network_of},
     unreported::{HostRecord, InstanceHealth},
 };
 use usher_gossip::membership::{Member, MemberList};
@@ -40,6 +40,8 @@ pub(super) struct HostObserver {
     pub(super) views: Arc<HostViews>,
     /// The parts of records that gossip does not have any more, each with the time of its withdrawal.
     withdrawn: BTreeMap<NodeName, (Arc<HostRecord>, Instant)>,
+    /// The tags that the records may refer to.
+    pub(super) tags: Arc<ServiceTags>,
     /// The networks of all hosts.
     pub(super) networks: BTreeSet<IpAddr>,
     /// The members at the last look.

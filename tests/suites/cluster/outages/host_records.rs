@@ -64,6 +64,25 @@ fn instances_leave_return_and_change_roles_and_no_answer_relapses() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
+fn a_primary_keeps_its_name_when_its_predecessor_reports_first() {
+    let settings = json!({"performance": {"rpc_hold_timeout": "1s"}});
+    let mut cluster = TestCluster::namespaces().with(settings).servers(1).clients(3);
+    begin_outage(&mut cluster);
+    switch_over(&cluster);
+    cluster["c3"].wait_for_answer(PRIMARY, &["10.0.0.2"]);
+    cluster.network().close_port(cluster.address("c2"), cluster.address("s1"), 8300);
+
+    cluster["s1"].start();
+    eventually("the reader's copy has no primary", || {
+        let tagged = cluster["c3"].try_json("/v1/catalog/service/db?tag=primary&consistent")?;
+        let reply = ask(&cluster["c3"], "db.service.consul A")?;
+        (tagged == json!([]) && !reply.reason.contains(OLD)).ok_or(format!("{tagged} {reply:?}"))
+    });
+    assert_eq!(ask(&cluster["c3"], PRIMARY).unwrap().records, 1);
+}
+
+#[test]
 fn a_new_process_withdraws_an_instance_that_its_copy_on_disk_lacks() {
     let mut cluster = impatient_cluster(2);
     cluster.wait_until_formed();
