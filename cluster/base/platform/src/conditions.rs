@@ -14,7 +14,7 @@ const AT_ONCE: Duration = Duration::ZERO;
 
 macro_rules! condition_kinds {
     ($($variant:ident = $name:literal, $delay:expr;)*) => {
-        /// A kind of fault. `docs/troubleshooting.md` describes each.
+        /// A kind of fault. `docs/conditions.md` describes each.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum ConditionKind {
             $($variant,)*
