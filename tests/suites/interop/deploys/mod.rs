@@ -111,7 +111,7 @@ fn each_route_follows_what_the_table_says() {
     let weight = |weight| json!({"Weights": {"Passing": weight, "Warning": 1}});
     let zone = |zone| json!({"Locality": {"Region": "eu", "Zone": zone}});
     let cases = [
-        ("weights", [weight(10), weight(90)], &["Caddy-first", "forward", "glibc"][..]),
+        ("weights", [weight(10), weight(90)], &["Caddy-first", "nginx", "forward", "glibc", "Unbound"][..]),
         ("priorities", [json!({"Priority": 2}), json!({})], &["Caddy-first", "nginx", "forward", "glibc", "Unbound"]),
         ("zones", [zone("b"), zone("a")], &["Caddy-first", "nginx", "forward", "glibc", "Unbound"]),
         ("draining", [json!({"Draining": true}), json!({})], &ROUTES.map(|(name, _)| name)),
