@@ -123,12 +123,18 @@ fn the_most_specific_rule_in_force_applies() {
 }
 
 #[test]
-fn no_weight_omits_a_healthy_instance_of_a_name_that_fails_open() {
+fn no_weight_omits_an_address_of_a_name_that_fails_open() {
     let mut fixture = fixture();
     fixture.add("n1", "10.0.0.1", Service { draining: true, ..service("web", "", 80) });
     (2..=4).for_each(|number| fail(&mut fixture, number));
     set_rule(&mut fixture, "web", 100, None);
-    assert_eq!(fixture.message(&format!("{WEB} A edns=1232")).1.answers.len(), 4);
+    let addresses = |fixture: &DnsFixture| fixture.message(&format!("{WEB} A edns=1232")).1.answers.len();
+    assert_eq!(addresses(&fixture), 4);
+    let mut heavy = service("web", "", 80);
+    heavy.weights.warning = 60_000;
+    fixture.add("n1", "10.0.0.1", heavy);
+    fail(&mut fixture, 1);
+    assert_eq!(addresses(&fixture), 4);
 }
 
 fn present(presence: HostPresence) -> HostView {
@@ -307,6 +313,22 @@ fn gossip_does_not_disclose_a_service_that_the_client_may_not_read() {
         access: AccessLevel::Deny,
     }]);
     assert_eq!(names.map(|name| known_nodes(&fixture, name)), [""; 2]);
+}
+
+#[test]
+fn the_tags_of_all_copies_in_an_outage_are_collected() {
+    let mut fixture = fixture();
+    let mut view = present(HostPresence::Alive);
+    let state = InstanceState::new(&web_on(&fixture.state, 1), InstanceHealth::Passing);
+    Arc::make_mut(&mut view.record).states.insert(NameChecksum::of("web"), state);
+    let (hosts, mut tags) = (with_hosts("1", &view).hosts, BTreeMap::new());
+    for tag in ["first", "second"] {
+        for name in ["web", "other"] {
+            fixture.add("n3", "10.0.0.3", tagged(service(name, "", 80), &[tag]));
+        }
+        fixture.state.collect_tags(&hosts, &mut tags);
+    }
+    assert_eq!(Vec::from_iter(tags.values().flatten()), ["even", "first", "second"]);
 }
 
 #[test]

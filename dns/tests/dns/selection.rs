@@ -495,12 +495,18 @@ fn an_answer_over_udp_has_an_address_as_often_as_its_weight_is_a_part_of_the_hig
 /// gRPC reads only addresses, and repeats a query over TCP only after TC.
 #[test]
 fn with_enable_truncate_no_weight_omits_an_address() {
-    let mut fixture = DnsFixture::new(DnsPolicy { truncation: TcPolicy::Always, ..DnsPolicy::default() });
-    for (number, weight) in [(1, 1000), (2, 1), (3, 1)] {
-        fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), weighted(service("web", "", 80), weight, 1));
-    }
-    for question in ["web.service.consul A", "web.service.consul A edns=1232"] {
-        assert_eq!(values(&fixture, question).len(), 3, "{question}");
+    for (truncation, expected) in [(TcPolicy::Always, 3), (TcPolicy::Never, 1)] {
+        let mut fixture = DnsFixture::new(DnsPolicy { truncation, ..DnsPolicy::default() });
+        for (number, weight) in [(1, 60_000), (2, 1), (3, 1)] {
+            fixture.add(
+                &format!("n{number}"),
+                &format!("10.0.0.{number}"),
+                weighted(service("web", "", 80), weight, 1),
+            );
+        }
+        for question in ["web.service.consul A", "web.service.consul A edns=1232"] {
+            assert_eq!(values(&fixture, question).len(), expected, "{question}");
+        }
     }
 }
 

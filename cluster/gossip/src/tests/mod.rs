@@ -7,6 +7,7 @@ mod departed;
 mod events;
 mod healing;
 mod large_pools;
+mod pings;
 mod released_messages;
 mod sockets;
 
