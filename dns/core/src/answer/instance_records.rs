@@ -191,13 +191,13 @@ impl<'a> ServiceLookup<'a, '_> {
         }
     }
 
-    /// A client gets the host name that is drawn first. A zone has one for all clients: the heaviest of the largest share.
+    /// A client gets the host name that is drawn first. A zone has one for all clients, by health, share and weight.
     fn is_better_alias(&self, drawn: DrawnInstance<'_>, chosen: DrawnInstance<'_>) -> bool {
-        let traffic = |instance: DrawnInstance<'_>| {
-            let group = self.selection.group_of(instance.rendered);
-            (group.and_then(|group| self.selection.rules.traffic_share(&group)), instance.rank.weight)
+        let merit = |instance: DrawnInstance<'_>| {
+            let group = self.selection.group_of(instance.rendered)?;
+            Some((group.is_healthy, self.selection.rules.traffic_share(&group), instance.rank.weight))
         };
-        !self.context.is_for_client && traffic(drawn) > traffic(chosen)
+        !self.context.is_for_client && merit(drawn) > merit(chosen)
     }
 
     /// Answers with the addresses of a host name instead, if it has any. Instances at the names of their nodes thus share the

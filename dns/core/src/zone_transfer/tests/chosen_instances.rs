@@ -1,17 +1,18 @@
 //! The instances that a zone has where it cannot have all: in an alias, and in a list that is cut.
 
 use usher_catalog::{
-    command::Command,
+    command::{Command, Registration},
+    fail_open::FailOpenRule,
     service_rules::RuleChange,
     traffic::{TrafficRule, TrafficShare},
 };
-use usher_model::Service;
+use usher_model::{Check, HealthStatus, Service};
 
 use super::{ORIGIN, ZoneFixture, service};
 use crate::policy::{CompatMode, DnsPolicy};
 
 fn weighted(mut service: Service, weight: i64) -> Service {
-    service.weights.passing = weight;
+    (service.weights.passing, service.weights.warning) = (weight, weight);
     service
 }
 
@@ -39,6 +40,27 @@ fn the_alias_of_a_service_is_the_heaviest_instance_of_the_largest_share() {
             assert_eq!(fixture.published(&alias), [host], "{percent}");
         }
     }
+}
+
+#[test]
+fn the_alias_of_a_service_that_fails_open_is_healthy() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    fixture.register("n1", "10.0.0.1", Some(weighted(service("light", "web", "healthy.example"), 1)));
+    fixture.apply(Command::Register(Registration {
+        node: "n2".into(),
+        address: "10.0.0.2".into(),
+        datacenter: "dc1".into(),
+        service: Some(weighted(service("heavy", "web", "failing.example"), 100)),
+        checks: vec![Check {
+            id: "c".into(),
+            service_id: "heavy".into(),
+            status: HealthStatus::Critical,
+            ..Check::default()
+        }],
+        ..Registration::default()
+    }));
+    fixture.apply(Command::FailOpen(RuleChange::Set(FailOpenRule { pattern: "web".into(), below: 100, until: None })));
+    assert_eq!(fixture.published("web.service.consul. 0 IN CNAME "), ["healthy.example."]);
 }
 
 #[test]
