@@ -511,6 +511,16 @@ fn with_enable_truncate_no_weight_omits_an_address() {
 }
 
 #[test]
+fn the_weight_of_a_host_name_omits_no_address() {
+    let mut fixture = DnsFixture::new(DnsPolicy::default());
+    for (number, address, weight) in [(1, "web.example", 60_000), (2, "", 1), (3, "", 1)] {
+        let instance = weighted(service("web", address, 80), weight, 1);
+        fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), instance);
+    }
+    assert_eq!(values(&fixture, "web.service.consul A").len(), 2);
+}
+
+#[test]
 fn an_endpoint_that_several_nodes_register_has_one_srv_record() {
     let mut fixture = DnsFixture::new(DnsPolicy::default());
     for (number, port) in [(1, 80), (2, 80), (3, 81)] {
