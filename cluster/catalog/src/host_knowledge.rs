@@ -42,6 +42,8 @@ pub type ServiceTags = BTreeMap<FoldedName, BTreeSet<String>>;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostView {
     pub presence: HostPresence,
+    /// Whether it does not respond while others do, so that its instances give way to theirs.
+    pub is_silent: bool,
     /// The output for its `serfHealth`, if its agent is gone for certain.
     pub death: Option<String>,
     /// Whether it may have been healthy when the copy became stale. Servers that were cut off may have marked it as failed since.
@@ -60,7 +62,7 @@ pub enum HostPresence {
     Alive,
     /// Alive, and it says that it reaches no server.
     CutOff,
-    Silent,
+    Failed,
 }
 
 /// The effect of a host that gossip has at another address than the copy.

@@ -141,6 +141,10 @@ fn present(presence: HostPresence) -> HostView {
     HostView { presence, ..HostView::default() }
 }
 
+fn silent_host() -> HostView {
+    HostView { is_silent: true, ..present(HostPresence::Failed) }
+}
+
 /// Knowledge with one view of the nodes with these digits.
 fn with_hosts(digits: &str, view: &HostView) -> HostKnowledge {
     let hosts = digits.chars().map(|digit| (format!("n{digit}").into(), view.clone()));
@@ -156,7 +160,7 @@ fn silence_omits_an_instance_only_for_one_that_responds_and_has_its_tags_and_pri
     for (silent, all, even) in
         [("1", "24", "24"), ("2", "14", "4"), ("24", "1", "24"), ("124", "124", "24"), ("1234", "124", "24")]
     {
-        fixture.state = copy.overruled_by(&Arc::new(with_hosts(silent, &present(HostPresence::Silent))), false);
+        fixture.state = copy.overruled_by(&Arc::new(with_hosts(silent, &silent_host())), false);
         assert_eq!([WEB, "even.web.service.consul"].map(|name| nodes(&fixture, name)), [all, even], "{silent}");
     }
 }
@@ -168,7 +172,7 @@ fn a_failing_instance_does_not_displace_a_healthy_one_on_a_silent_host() {
     for number in 2..=4 {
         fixture.check(&format!("n{number}"), &format!("10.0.0.{number}"), "web", "critical");
     }
-    fixture.state = fixture.state.overruled_by(&Arc::new(with_hosts("1", &present(HostPresence::Silent))), false);
+    fixture.state = fixture.state.overruled_by(&Arc::new(with_hosts("1", &silent_host())), false);
     assert_eq!(nodes(&fixture, WEB), "1234");
 }
 

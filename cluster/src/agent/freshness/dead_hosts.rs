@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Hosts in a roll call. Every agent may hold one at the same time.
-const SAMPLE_SIZE: usize = 8;
+pub(super) const SAMPLE_SIZE: usize = 8;
 /// Interval at which undecided hosts are probed again, and the copy is searched for further ones.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -67,9 +67,7 @@ async fn review(agent: &Inner, members: &MemberList, dead: &watch::Sender<DeadHo
     };
     let mut suspects: Vec<Member> = others.clone().filter(is_suspect).cloned().collect();
     if !suspects.is_empty() {
-        let state = agent.node.catalog.state();
-        let healthy: BTreeSet<_> =
-            state.instance_hosts().filter(|(_, has_failed)| !has_failed).map(|(name, _)| name).collect();
+        let healthy = healthy_hosts(agent);
         suspects.retain(|member| healthy.contains(&member.node_name()));
     }
     if suspects.is_empty() {
@@ -90,6 +88,12 @@ async fn review(agent: &Inner, members: &MemberList, dead: &watch::Sender<DeadHo
         (member, HostEvidence { probe, is_doubted, ..HostEvidence::of(member) })
     });
     apply(dead, probed);
+}
+
+/// The hosts that have instances in the copy, and are not marked as failed there.
+pub(super) fn healthy_hosts(agent: &Inner) -> BTreeSet<NodeName> {
+    let state = agent.node.catalog.state();
+    state.instance_hosts().filter(|(_, has_failed)| !has_failed).map(|(name, _)| name.clone()).collect()
 }
 
 /// Applies the verdicts on these members.

@@ -18,7 +18,7 @@ use usher_catalog::{
 use usher_gossip::membership::{Member, MemberList};
 use usher_model::{NodeName, TagKey};
 
-use super::dead_hosts::DeadHosts;
+use super::{dead_hosts::DeadHosts, silent_hosts::HostNames};
 use crate::liveness::{HostEvidence, Sighting, UnknownReason, Verdict, record, times::RECONNECT_TIME};
 
 /// Output of `serfHealth` for a host that this agent finds to be out.
@@ -29,7 +29,7 @@ const DEAD_OUTPUT: &str = "Agent not live or unreachable from this agent";
 pub(super) struct OutageFindings {
     pub(super) dead: DeadHosts,
     #[serde(default)]
-    pub(super) silent: BTreeSet<NodeName>,
+    pub(super) silent: HostNames,
     /// The word of each host that has given any.
     #[serde(rename = "unreported")]
     pub(super) records: BTreeMap<NodeName, Arc<HostRecord>>,
@@ -53,7 +53,7 @@ impl HostObserver {
     pub(super) fn new(findings: OutageFindings, now: Instant) -> Self {
         let mut observer = Self::default();
         for name in findings.silent {
-            observer.view_mut(name).presence = HostPresence::Silent;
+            observer.view_mut(name).presence = HostPresence::Failed;
         }
         for (name, record) in findings.records {
             observer.withdrawn.insert(name.clone(), (record.clone(), now));
@@ -62,14 +62,14 @@ impl HostObserver {
         observer
     }
 
-    pub(super) fn findings(&self, dead: DeadHosts) -> OutageFindings {
+    pub(super) fn findings(&self, dead: DeadHosts, silent: HostNames) -> OutageFindings {
         let authors = self.views.iter().filter(|(_, view)| !view.record.is_empty());
         let records = authors.map(|(name, view)| (name.clone(), view.record.clone())).collect();
-        OutageFindings { dead, silent: self.silent().cloned().collect(), records }
+        OutageFindings { dead, silent, records }
     }
 
-    pub(super) fn silent(&self) -> impl Iterator<Item = &NodeName> {
-        self.views.iter().filter(|(_, view)| view.presence == HostPresence::Silent).map(|(name, _)| name)
+    pub(super) fn failed(&self) -> impl Iterator<Item = &NodeName> {
+        self.views.iter().filter(|(_, view)| view.presence == HostPresence::Failed).map(|(name, _)| name)
     }
 
     /// Whether a live host has not reported its changes yet, or has only just done so.
@@ -115,6 +115,15 @@ impl HostObserver {
         }
     }
 
+    /// Lets these hosts, and no others, give way to those that respond.
+    pub(super) fn set_silent(&mut self, silent: &HostNames) {
+        let formerly: HostNames =
+            self.views.iter().filter(|(_, view)| view.is_silent).map(|(name, _)| name.clone()).collect();
+        for name in formerly.symmetric_difference(silent) {
+            self.view_mut(name.clone()).is_silent = silent.contains(name);
+        }
+    }
+
     fn observe_member(&mut self, member: &Member, now: Instant) {
         self.networks.insert(network_of(member.address));
         let record = self.record_after(member, now);
@@ -128,7 +137,7 @@ impl HostObserver {
             Verdict::In | Verdict::CutOff => view.presence = HostPresence::Alive,
             Verdict::Unknown(UnknownReason::Restarting) => {}
             Verdict::Unknown(_) => return view.presence = HostPresence::Unknown,
-            Verdict::Out(_) => return view.presence = HostPresence::Silent,
+            Verdict::Out(_) => return view.presence = HostPresence::Failed,
         }
         view.location = Some(AgentLocation { id: member.id().into(), address: member.address });
     }

@@ -3,7 +3,7 @@
 //! ```text
 //!   client_contact | server_contact: the age of the copy ─┐
 //!   local registrations and check results ────────────────┼─► CatalogStaleness ─► Catalog::known ─► DNS, forwards, page
-//!   gossip ─► dead_hosts, host_views ─────────────────────┤
+//!   gossip ─► dead_hosts, silent_hosts, host_views ───────┤
 //!   leader_copy, on a follower that catches up ───────────┘
 //!
 //!   local registrations × the copy ─► own_record ─► gossip, and the end of the phase `Starting`
@@ -18,6 +18,7 @@ mod outage_file;
 mod own_record;
 mod reported_node;
 mod server_contact;
+mod silent_hosts;
 mod tracker;
 
 use std::{sync::Arc, time::Duration};
@@ -65,6 +66,9 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
     let (stale_sender, is_stale) = watch::channel(true);
     let (dead_sender, mut dead_nodes) = watch::channel(file.findings.dead.clone());
     let finding = dead_hosts::run(&agent, members.clone(), is_stale, dead_sender);
+    let (failed_sender, failed_hosts) = watch::channel(file.findings.silent.clone());
+    let (silent_sender, mut silent_hosts) = watch::channel(file.findings.silent.clone());
+    let calling = silent_hosts::run(&agent, members.clone(), failed_hosts, silent_sender);
     let tracking = async {
         let started = Instant::now();
         let mut tracker = FreshnessTracker::new(&agent, file.findings.clone(), &stored, started);
@@ -78,6 +82,8 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             agent.local.set_lasting_outage(contact.is_lasting_outage(started.elapsed()));
             let local = agent.local.state();
             let dead = dead_nodes.borrow_and_update().clone();
+            let silent = silent_hosts.borrow_and_update().clone();
+            tracker.hosts.set_silent(&silent);
             let mut staleness = tracker.staleness(contact, &current, &local, &dead);
             if let Some(copy) = leader_copy {
                 let own = staleness.get_or_insert_default();
@@ -101,7 +107,9 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             if !may_be_stale && agent.node.catalog.staleness().is_none() {
                 tracker.hosts = HostObserver::default();
             }
-            file.update(if may_be_stale { tracker.hosts.findings(dead) } else { OutageFindings::default() }).await;
+            failed_sender.send_replace(tracker.hosts.failed().cloned().collect());
+            file.update(if may_be_stale { tracker.hosts.findings(dead, silent) } else { OutageFindings::default() })
+                .await;
             match &mut source {
                 ContactSource::Client(client) => client.save_if_due(&agent).await,
                 ContactSource::Server(server) => server.save_if_due().await,
@@ -113,6 +121,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
                 () = sleep_to_tick(pause) => {}
                 Ok(()) = members.changed() => {}
                 Ok(()) = dead_nodes.changed() => {}
+                Ok(()) = silent_hosts.changed() => {}
                 () = agent.local.wait_for_first_sync(), if !tracker.is_up() => {}
                 _ = agent.local.wait_for_change(&local), if has_outage => {}
                 () = agent.node.catalog.wait_for_index(next_index), if !contact.freshness.is_current() => {}
@@ -120,7 +129,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             tokio::time::sleep_until(looked + MIN_PAUSE).await;
         }
     };
-    agent.node.stop.run_until_cancelled(async { tokio::join!(finding, tracking) }).await;
+    agent.node.stop.run_until_cancelled(async { tokio::join!(finding, calling, tracking) }).await;
     file.save().await;
     match &mut source {
         ContactSource::Client(client) => client.save(&agent).await,

@@ -205,7 +205,7 @@ impl<'a> FreshnessTracker<'a> {
     /// The time that the servers may need to learn what this agent knows.
     fn aftermath(&self, outage: &StalePeriod, dead_nodes: &DeadHosts) -> Duration {
         let state = self.agent.node.catalog.state();
-        let missed: BTreeSet<&NodeName> = dead_nodes.keys().chain(self.hosts.silent()).collect();
+        let missed: BTreeSet<&NodeName> = dead_nodes.keys().chain(self.hosts.failed()).collect();
         let is_unmarked = |(name, has_failed): (&NodeName, bool)| !has_failed && missed.contains(name);
         let has_unmarked_host = !missed.is_empty() && state.instance_hosts().any(is_unmarked);
         if has_unmarked_host || self.hosts.has_unreported_changes() {

@@ -2,7 +2,7 @@
 
 use hickory_proto::op::ResponseCode::{NXDomain, NoError};
 use serde_json::json;
-use usher_tests::cluster::TestCluster;
+use usher_tests::{cluster::TestCluster, poll::eventually};
 
 use super::{WEB, ask, register_checked, wait_for_command, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
 
@@ -52,6 +52,26 @@ fn hosts_that_send_but_hear_nothing_are_silent() {
     }
     cluster["s1"].wait_for_output("4 of 4 hosts became unreachable at once");
     assert!(!cluster["s1"].log().contains(MARKED));
+}
+
+/// Gossip reports their failures, and their returns, one by one.
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn a_server_that_loses_all_hosts_and_gets_them_back_prefers_none() {
+    let cluster = with_web(TestCluster::namespaces().servers(1).clients(4));
+    let server = &cluster["s1"];
+    let ask_until_all_are = |status: &str| {
+        eventually(&format!("all hosts are {status}"), || {
+            assert_eq!(ask(server, WEB)?.records, CLIENTS.len());
+            let members = server.try_members()?;
+            CLIENTS.iter().all(|name| members[*name] == status).ok_or(format!("{members:?}"))
+        });
+    };
+    cluster.network().isolate(cluster.address("s1"));
+    ask_until_all_are("failed");
+    server.wait_for_output("4 of 4 hosts became unreachable at once");
+    cluster.network().heal();
+    ask_until_all_are("alive");
 }
 
 #[test]
@@ -139,6 +159,18 @@ fn without_a_quorum_the_instances_of_silent_servers_stay_only_if_they_are_the_la
         assert_eq!(ask(host, "single.service.consul A").unwrap().records, 1);
         assert_eq!(host.json("/v1/health/service/web?passing").as_array().unwrap().len(), 1);
     }
+}
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn a_firewall_between_two_hosts_keeps_no_dead_server_in_dns() {
+    let mut cluster = with_web(TestCluster::namespaces().servers(2).clients(2));
+    register_checked(&cluster["s2"], "web");
+    wait_for_reply(&cluster["c1"], WEB, (NoError, 3), "");
+    cluster.network().cut(cluster.address("c1"), cluster.address("c2"));
+    cluster["s2"].kill();
+    let living = ["c1", "c2"].map(|name| cluster.address(name).to_string());
+    cluster["c1"].wait_for_answer(WEB, &living.each_ref().map(String::as_str));
 }
 
 #[test]
