@@ -325,7 +325,7 @@ fn the_tags_of_all_copies_in_an_outage_are_collected() {
     let mut view = present(HostPresence::Alive);
     let state = InstanceState::new(&web_on(&fixture.state, 1), InstanceHealth::Passing);
     Arc::make_mut(&mut view.record).states.insert(NameChecksum::of("web"), state);
-    let (hosts, mut tags) = (with_hosts("1", &view).hosts, BTreeMap::new());
+    let (hosts, mut tags) = (with_hosts("1", &view).hosts, Arc::default());
     for tag in ["first", "second"] {
         for name in ["web", "other"] {
             fixture.add("n3", "10.0.0.3", tagged(service(name, "", 80), &[tag]));

@@ -33,6 +33,9 @@ pub(super) struct OutageFindings {
     /// The word of each host that has given any.
     #[serde(rename = "unreported")]
     pub(super) records: BTreeMap<NodeName, Arc<HostRecord>>,
+    /// The tags that these may refer to.
+    #[serde(default)]
+    pub(super) tags: Arc<ServiceTags>,
 }
 
 #[derive(Debug, Default)]
@@ -51,7 +54,7 @@ pub(super) struct HostObserver {
 impl HostObserver {
     /// Begins with the findings from before a restart.
     pub(super) fn new(findings: OutageFindings, now: Instant) -> Self {
-        let mut observer = Self::default();
+        let mut observer = Self { tags: findings.tags, ..Self::default() };
         for name in findings.silent {
             observer.view_mut(name).presence = HostPresence::Failed;
         }
@@ -65,7 +68,7 @@ impl HostObserver {
     pub(super) fn findings(&self, dead: DeadHosts, silent: HostNames) -> OutageFindings {
         let authors = self.views.iter().filter(|(_, view)| !view.record.is_empty());
         let records = authors.map(|(name, view)| (name.clone(), view.record.clone())).collect();
-        OutageFindings { dead, silent, records }
+        OutageFindings { dead, silent, records, tags: self.tags.clone() }
     }
 
     pub(super) fn failed(&self) -> impl Iterator<Item = &NodeName> {

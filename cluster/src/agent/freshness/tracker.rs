@@ -116,7 +116,7 @@ impl<'a> FreshnessTracker<'a> {
         }
         self.hosts.observe(members, dead_nodes, now);
         self.hosts.forget_reported(self.outage.as_ref().map_or(self.started, |outage| outage.last_stale), now);
-        self.agent.node.catalog.state().collect_tags(&self.hosts.views, Arc::make_mut(&mut self.hosts.tags));
+        self.agent.node.catalog.state().collect_tags(&self.hosts.views, &mut self.hosts.tags);
         let knowledge = Arc::new(HostKnowledge {
             own_node: self.outage.is_some().then(|| self.own_node(local)),
             hosts: self.hosts.views.clone(),

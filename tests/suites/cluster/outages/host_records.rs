@@ -6,6 +6,7 @@ use usher_tests::{
     binary::other_build,
     cluster::{ClusterHost, HostRole, TestCluster},
     poll::eventually,
+    process::Signal,
 };
 
 use super::{WEB, ask, fail_check, impatient_cluster, register_checked, wait_for_reply, without_servers::wait_for_age};
@@ -66,7 +67,7 @@ fn instances_leave_return_and_change_roles_and_no_answer_relapses() {
 #[test]
 #[ignore = "needs root, ip and nft"]
 fn a_primary_keeps_its_name_when_its_predecessor_reports_first() {
-    let settings = json!({"performance": {"rpc_hold_timeout": "1s"}});
+    let settings = json!({"leave_on_terminate": false, "performance": {"rpc_hold_timeout": "1s"}});
     let mut cluster = TestCluster::namespaces().with(settings).servers(1).clients(3);
     begin_outage(&mut cluster);
     switch_over(&cluster);
@@ -80,6 +81,10 @@ fn a_primary_keeps_its_name_when_its_predecessor_reports_first() {
         (tagged == json!([]) && !reply.reason.contains(OLD)).ok_or(format!("{tagged} {reply:?}"))
     });
     assert_eq!(ask(&cluster["c3"], PRIMARY).unwrap().records, 1);
+
+    cluster["c3"].stop(Signal::TERM);
+    cluster["c3"].start();
+    cluster["c3"].wait_for_answer(PRIMARY, &["10.0.0.2"]);
 }
 
 #[test]
