@@ -34,6 +34,13 @@ pub enum TcPolicy {
     Always,
 }
 
+impl TcPolicy {
+    /// Whether weights may omit addresses over UDP. With `Always` a client relies on a response without TC to have all.
+    pub(crate) fn allows_samples(self) -> bool {
+        self != Self::Always
+    }
+}
+
 /// Settings of the DNS interface (`dns_config` and related ones), validated. Replaced as a whole on reload.
 #[derive(Clone, Debug)]
 pub struct DnsPolicy {

@@ -121,9 +121,8 @@ impl MessageLimit {
         Self { opt, max_without_opt: self.max_without_opt.min(self.max.saturating_sub(opt)), ..self }
     }
 
-    /// With [`TcPolicy::Always`] a client relies on a response without TC to have all records.
     pub(crate) fn of_answers(&self, truncation: TcPolicy) -> AnswerLimit {
-        let is_sample = !self.is_stream && truncation != TcPolicy::Always;
+        let is_sample = !self.is_stream && truncation.allows_samples();
         AnswerLimit { answers_max: self.answers_max, records_max: self.max / ANSWER_MIN, is_sample }
     }
 

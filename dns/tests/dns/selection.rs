@@ -468,9 +468,10 @@ fn an_alias_has_as_many_addresses_as_its_target() {
 fn an_answer_over_udp_has_an_address_as_often_as_its_weight_is_a_part_of_the_highest() {
     const ANSWERS: u64 = 4_000;
     let mut fixture = DnsFixture::new(DnsPolicy::default());
-    for (number, weight) in [(1, 100), (2, 70), (3, 25)] {
+    for (number, weight, paired) in [(1, 100, 100), (2, 70, 100), (3, 25, 25)] {
         fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), weighted(service("web", "", 80), weight, 1));
         fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), weighted(service("even", "", 80), 7, 1));
+        fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), weighted(service("pair", "", 80), paired, 1));
     }
     let percents = |question: &str| {
         let (packet, transport) = crate::common::query(question);
@@ -487,6 +488,7 @@ fn an_answer_over_udp_has_an_address_as_often_as_its_weight_is_a_part_of_the_hig
         let [heavy, middle, light] = percents(question);
         assert!(heavy == 100 && middle.abs_diff(70) <= 3 && light.abs_diff(25) <= 3, "{heavy} {middle} {light}");
     }
+    assert!(matches!(percents("pair.service.consul A"), [100, 100, 22..=28]));
     for question in ["even.service.consul A", "web.service.consul A tcp", "web.service.consul SRV edns=1232"] {
         assert_eq!(percents(question), [100; 3], "{question}");
     }
@@ -511,13 +513,20 @@ fn with_enable_truncate_no_weight_omits_an_address() {
 }
 
 #[test]
-fn the_weight_of_a_host_name_omits_no_address() {
-    let mut fixture = DnsFixture::new(DnsPolicy::default());
-    for (number, address, weight) in [(1, "web.example", 60_000), (2, "", 1), (3, "", 1)] {
-        let instance = weighted(service("web", address, 80), weight, 1);
-        fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), instance);
+fn the_weight_of_a_host_name_has_no_effect_on_addresses() {
+    const MIXED: [&str; 3] = ["web.example", "", ""];
+    // Instances at the name of their own service have the addresses of their nodes.
+    const OWN: [&str; 3] = ["web.service.consul"; 3];
+    for (addresses, weights, expected) in
+        [(MIXED, [60_000, 1, 1], 2), (MIXED, [60_000, 30_000, 1], 1), (OWN, [60_000, 1, 1], 1)]
+    {
+        let mut fixture = DnsFixture::new(DnsPolicy::default());
+        for ((number, address), weight) in (1..).zip(addresses).zip(weights) {
+            let instance = weighted(service("web", address, 80), weight, 1);
+            fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), instance);
+        }
+        assert_eq!(values(&fixture, "web.service.consul A").len(), expected, "{weights:?}");
     }
-    assert_eq!(values(&fixture, "web.service.consul A").len(), 2);
 }
 
 #[test]

@@ -122,8 +122,6 @@ impl<'a> ServiceLookup<'a, '_> {
         let mut first_priority = None;
         // Whether a host name is drawn first, and all further instances have registered names, too.
         let mut is_turn_of_alias = false;
-        // While a name fails open, weights do not say which instances work.
-        let mut is_sample = self.query.is_sample && !self.selection.fails_open();
         // Omitted instances use up the limit of answers, which thus bounds the work.
         let mut omitted = 0;
         for at in 0.. {
@@ -142,8 +140,6 @@ impl<'a> ServiceLookup<'a, '_> {
                     let at_own_name = self.address_at_own_name(host, rendered, family);
                     let Some(address) = at_own_name.or_else(|| self.loopback_of_named_node(rendered)) else {
                         is_turn_of_alias |= at == 0;
-                        // A host name that is not returned must not outweigh the addresses after it.
-                        is_sample = false;
                         let drawn = DrawnInstance { rendered, rank };
                         if alias.is_none_or(|(_, chosen)| self.is_better_alias(drawn, chosen)) {
                             alias = Some((host, drawn));
@@ -165,7 +161,7 @@ impl<'a> ServiceLookup<'a, '_> {
                 out.is_incomplete = true;
                 break;
             }
-            if is_sample && !out.answers.is_empty() && !picker.draw.keeps(rank.weight, &mut picker.rng) {
+            if self.query.is_sample && !out.answers.is_empty() && !picker.draw.keeps(rank.weight, &mut picker.rng) {
                 omitted += 1;
                 continue;
             }

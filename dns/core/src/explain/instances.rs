@@ -71,7 +71,11 @@ impl InstanceExplainer<'_> {
                     },
                 ));
                 steps.extend(describe_shares(selected, context));
-                if matches!(self.qtype, rtype::A | rtype::AAAA) && selection.has_uneven_weights() {
+                let is_for_addresses = matches!(self.qtype, rtype::A | rtype::AAAA);
+                if is_for_addresses
+                    && context.config.policy.truncation.allows_samples()
+                    && selection.has_uneven_weights()
+                {
                     steps.push("over UDP, an instance with a lower weight is in fewer answers".to_owned());
                 }
                 rendered.iter().map(|instance| self.verdict(instance, selection)).collect()

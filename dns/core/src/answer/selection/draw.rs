@@ -8,7 +8,7 @@
 //!
 //! A zone has the first instances of a fixed order instead: it is the same on every server, and a change moves no other one.
 
-use std::ops::Range;
+use std::{iter::Sum, ops::Range};
 
 use rand::{RngExt as _, rngs::SmallRng};
 use usher_invariant::DebugUnwrap as _;
@@ -30,8 +30,8 @@ pub(in crate::answer) struct InstanceDraw {
     classes: Vec<WeightClass>,
     /// The sum of `max_weight` over these positions.
     weight_left: u64,
-    /// The highest weight in the current tier, and the sum of all. `None` if they are equal.
-    uneven_weights: Option<(u64, u64)>,
+    /// Those of the current tier; `None` if they are equal.
+    uneven_weights: Option<SampledWeights>,
     /// The instance at each position (Fisher-Yates). It is the position itself, except at those in `moved`.
     positions: Vec<u32>,
     moved: Vec<u32>,
@@ -102,13 +102,7 @@ impl InstanceDraw {
         self.classes.clear();
         self.classes.extend_from_slice(selection.classes.get(tier.clone())?);
         self.weight_left = self.classes.iter().map(WeightClass::weight_bound).sum();
-        self.uneven_weights = match &*self.classes {
-            [only] if only.is_even => None,
-            classes => {
-                let highest = classes.iter().map(|class| class.max_weight).max()?;
-                Some((highest, classes.iter().map(|class| class.total_weight).sum()))
-            }
-        };
+        self.uneven_weights = Some(SampledWeights::of_tier(&self.classes)).filter(|weights| weights.is_uneven());
         Some(())
     }
 
@@ -116,7 +110,7 @@ impl InstanceDraw {
     /// is in the part of all answers that its weight is of the highest.
     #[inline]
     pub(in crate::answer) fn keeps(&self, srv_weight: u16, rng: &mut SmallRng) -> bool {
-        let Some((highest, total)) = self.uneven_weights else { return true };
+        let Some(SampledWeights { highest, total, .. }) = self.uneven_weights else { return true };
         let [weight, highest, total] = [draw_weight(srv_weight), highest, total].map(|weight| weight as f64);
         weight >= highest || rng.random::<f64>() * highest * (total - weight) < weight * (total - highest)
     }
@@ -153,5 +147,37 @@ impl WeightClass {
     /// Its total weight, if all instances had the highest.
     fn weight_bound(&self) -> u64 {
         u64::from(self.instances.end - self.instances.start) * self.max_weight
+    }
+}
+
+/// The weights of those instances that a sample may omit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SampledWeights {
+    count: u64,
+    highest: u64,
+    total: u64,
+}
+
+impl SampledWeights {
+    pub(super) fn equal(weight: u64, count: u32) -> Self {
+        Self { count: count.into(), highest: weight, total: weight * u64::from(count) }
+    }
+
+    pub(super) fn of_tier(classes: &[WeightClass]) -> Self {
+        classes.iter().map(|class| class.sampled).sum()
+    }
+
+    pub(super) fn is_uneven(self) -> bool {
+        self.total < self.highest * self.count
+    }
+}
+
+impl Sum for SampledWeights {
+    fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
+        parts.fold(Self::default(), |sum, part| Self {
+            count: sum.count + part.count,
+            highest: sum.highest.max(part.highest),
+            total: sum.total + part.total,
+        })
     }
 }

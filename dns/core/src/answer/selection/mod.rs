@@ -33,7 +33,7 @@ use usher_catalog::{
 use usher_invariant::DebugUnwrap as _;
 
 pub(super) use self::{cache::SelectionCache, criteria::InstanceCriteria, draw::InstanceDraw};
-use self::{criteria::ChunkMatch, rules::PoolKey};
+use self::{criteria::ChunkMatch, draw::SampledWeights, rules::PoolKey};
 pub(crate) use self::{
     rules::{OmissionReason, SelectionPurpose, SelectionRules},
     zones::ZoneShares,
@@ -127,7 +127,7 @@ struct WeightClass {
     instances: Range<u32>,
     /// The highest [`draw_weight`].
     max_weight: u64,
-    total_weight: u64,
+    sampled: SampledWeights,
     /// Whether all have the same chance.
     is_even: bool,
 }
@@ -176,6 +176,8 @@ struct PlacedGroup {
     /// Priority, and distance as a sortable number.
     tier: (u16, i64),
     class: u32,
+    /// Whether its weight decides how often it is in a sample.
+    is_sampled: bool,
 }
 
 /// Buffers for computing selections.
@@ -208,9 +210,10 @@ impl InstanceSelection {
         matches!(&*self.classes, [only] if only.is_even) && !self.pools.iter().any(|pool| pool.is_cut)
     }
 
-    /// Whether instances of one tier differ in their weights.
+    /// Whether a sample may omit instances, because others in their tier have a higher weight.
     pub(crate) fn has_uneven_weights(&self) -> bool {
-        self.tiers.iter().any(|tier| tier.len() > 1) || self.classes.iter().any(|class| !class.is_even)
+        let mut tiers = self.tiers.iter().filter_map(|tier| self.classes.get(tier.clone()));
+        tiers.any(|classes| SampledWeights::of_tier(classes).is_uneven())
     }
 
     /// An instance as a group of its own; `None` if the name does not stand for it.
@@ -267,6 +270,7 @@ impl InstanceSelection {
             pool: self.rules.pool_of(group),
             tier: (if is_rfc_mode { rank.priority } else { 0 }, 0),
             class: if inputs.has_weights { rank.weight.leading_zeros() } else { 0 },
+            is_sampled: inputs.has_weights && self.rules.is_sampled(group),
         };
         let Some(near) = inputs.near else { return placed.push(whole) };
         for slot in set_members(group.members) {
@@ -330,10 +334,11 @@ impl InstanceSelection {
         }
         let weight_of = |group: &PlacedGroup| draw_weight(if has_weights { group.rank.weight } else { 1 });
         let position = |at: usize| u32::try_from(at).debug_unwrap_or(u32::MAX);
+        let sampled = groups.iter().filter(|group| group.is_sampled);
         self.classes.push(WeightClass {
             instances: position(start)..position(self.instances.len()),
             max_weight: groups.iter().map(weight_of).max().unwrap_or(1),
-            total_weight: groups.iter().map(|group| weight_of(group) * u64::from(group.members.count_ones())).sum(),
+            sampled: sampled.map(|group| SampledWeights::equal(weight_of(group), group.members.count_ones())).sum(),
             is_even: has_one_rank || !has_weights,
         });
     }
@@ -375,7 +380,7 @@ mod tests {
     fn selection(groups: &[(u64, u16)]) -> InstanceSelection {
         let place = |&(members, weight): &(u64, u16)| {
             let rank = SrvRank { priority: 1, weight };
-            PlacedGroup { chunk: 0, members, rank, pool: PoolKey::default(), tier: (1, 0), class: 0 }
+            PlacedGroup { chunk: 0, members, rank, pool: PoolKey::default(), tier: (1, 0), class: 0, is_sampled: true }
         };
         let mut selection = InstanceSelection::default();
         selection.add_class(&groups.iter().map(place).collect::<Vec<_>>(), &FormerList::default(), true);

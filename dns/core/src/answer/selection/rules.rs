@@ -124,11 +124,14 @@ impl SelectionRules {
 
     /// An instance in service counts only if it has a record in the answer.
     fn split_traffic(&self, groups: &[InstanceGroup]) -> TrafficSplit {
-        let has_record = |group: &InstanceGroup| {
-            self.traffic_of(group).is_some_and(|traffic| traffic.address_kind == self.address_kind(&group.traits))
-        };
-        let counted = groups.iter().filter(|group| has_record(group) || self.verdict.judge(group.facts()).is_err());
+        let counted =
+            groups.iter().filter(|group| self.has_record(group) || self.verdict.judge(group.facts()).is_err());
         self.verdict.split(counted.map(|group| (group.facts(), group.len())))
+    }
+
+    /// Whether these instances have the kind of address that answers have. A host name is not returned beside IP addresses.
+    fn has_record(&self, group: &InstanceGroup) -> bool {
+        self.traffic_of(group).is_some_and(|traffic| traffic.address_kind == self.address_kind(&group.traits))
     }
 
     /// The traffic group with this number, as if it got all traffic.
@@ -197,6 +200,12 @@ impl SelectionRules {
             Some(zones) if zones.share(zones.proximity_of(traits.locality)) == 0.0 => Err(OmissionReason::Zone),
             _ => Ok(rank),
         }
+    }
+
+    /// Whether the weight of these instances counts when a sample omits addresses. While a name fails open, weights do not say
+    /// which instances work.
+    pub(super) fn is_sampled(&self, group: &InstanceGroup) -> bool {
+        self.has_record(group) && self.verdict.failing_open.is_none()
     }
 
     pub(super) fn pool_of(&self, group: &InstanceGroup) -> PoolKey {
