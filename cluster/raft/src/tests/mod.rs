@@ -10,6 +10,7 @@ mod power_loss;
 mod released_messages;
 mod straggler;
 mod suite;
+mod unacknowledged;
 
 use std::{path::Path, time::Duration};
 
