@@ -207,7 +207,8 @@ impl<'a> FreshnessTracker<'a> {
         let state = self.agent.node.catalog.state();
         let missed: BTreeSet<&NodeName> = dead_nodes.keys().chain(self.hosts.failed()).collect();
         let is_unmarked = |(name, has_failed): (&NodeName, bool)| !has_failed && missed.contains(name);
-        let has_unmarked_host = !missed.is_empty() && state.instance_hosts().any(is_unmarked);
+        // After a start the copy comes later than the findings.
+        let has_unmarked_host = !missed.is_empty() && (!self.has_had_leader || state.instance_hosts().any(is_unmarked));
         if has_unmarked_host || self.hosts.has_unreported_changes() {
             ABSENCE_TIME + SETTLING_TIME
         } else if outage.last_seen - outage.began >= ELECTION_TIME && outage.has_hosts {

@@ -2,7 +2,7 @@
 
 use hickory_proto::op::ResponseCode::{NXDomain, NoError};
 use serde_json::json;
-use usher_tests::{cluster::TestCluster, poll::eventually};
+use usher_tests::{cluster::TestCluster, poll::eventually, process::Signal};
 
 use super::{WEB, ask, register_checked, wait_for_command, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
 
@@ -159,6 +159,26 @@ fn without_a_quorum_the_instances_of_silent_servers_stay_only_if_they_are_the_la
         assert_eq!(ask(host, "single.service.consul A").unwrap().records, 1);
         assert_eq!(host.json("/v1/health/service/web?passing").as_array().unwrap().len(), 1);
     }
+}
+
+/// The remaining server answers the new process, which so is in sync without a leader.
+#[test]
+#[ignore = "needs time"]
+fn a_dead_server_stays_out_when_a_client_agent_restarts() {
+    let mut cluster = TestCluster::loopback().with(json!({"leave_on_terminate": false})).servers(2).clients(1);
+    cluster.wait_until_formed();
+    ["s1", "s2"].iter().for_each(|name| register_checked(&cluster[*name], "web"));
+    wait_for_reply(&cluster["c1"], WEB, (NoError, 2), "");
+    cluster["s2"].freeze();
+    let reader = &mut cluster["c1"];
+    wait_for_reply(reader, WEB, (NoError, 1), "");
+    reader.stop(Signal::TERM);
+    reader.start();
+    eventually("the agent has noticed the outage", || {
+        let reply = ask(reader, WEB)?;
+        assert!(reply.records < 2, "{reply:?}");
+        (reply.records == 1 && reply.reason.contains("no leader")).ok_or(format!("{reply:?}"))
+    });
 }
 
 #[test]
