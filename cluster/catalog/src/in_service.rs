@@ -66,6 +66,10 @@ impl InstanceFacts {
         self.is_healthy && self.readiness < InstanceReadiness::LookupFailed
     }
 
+    fn has_responding_host(&self) -> bool {
+        self.fail_open.standing.has_agent && self.host() != HostStanding::Silent
+    }
+
     fn host(&self) -> HostStanding {
         self.fail_open.standing.host
     }
@@ -129,7 +133,7 @@ pub struct TrafficVerdict {
     shares: GroupShares,
     /// The worst rank of the instances in service.
     needed_rank: Option<InstanceRank>,
-    /// The best priority of a healthy instance in service whose host is not silent.
+    /// The best priority of a healthy instance in service whose host responds.
     responding_priority: Option<u16>,
 }
 
@@ -143,7 +147,7 @@ impl TrafficVerdict {
         if let Some(rule) = rules.fail_open {
             verdict.apply_fail_open(sets.clone(), rule);
         }
-        let responding = all.clone().filter(|facts| facts.is_healthy && facts.host() != HostStanding::Silent);
+        let responding = all.clone().filter(|facts| facts.is_healthy && facts.has_responding_host());
         let in_service = responding.filter(|facts| verdict.judge(*facts).is_ok());
         verdict.responding_priority = in_service.map(|facts| facts.fail_open.priority).min();
         verdict.is_unproven = is_unproven(sets, rules.has_priorities);

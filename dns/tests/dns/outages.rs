@@ -166,6 +166,17 @@ fn silence_omits_an_instance_only_for_one_that_responds_and_has_its_tags_and_pri
 }
 
 #[test]
+fn a_node_without_an_agent_neither_displaces_silent_hosts_nor_gives_way() {
+    let mut fixture = fixture();
+    fixture.add("n5", "10.0.0.5", service("web", "", 80));
+    let copy = fixture.state.clone();
+    for (silent, expected) in [("1234", "12345"), ("123", "45")] {
+        fixture.state = copy.overruled_by(&Arc::new(with_hosts(silent, &silent_host())), false);
+        assert_eq!(nodes(&fixture, WEB), expected);
+    }
+}
+
+#[test]
 fn a_failing_instance_does_not_displace_a_healthy_one_on_a_silent_host() {
     let mut fixture = fixture();
     set_rule(&mut fixture, "web", 50, None);

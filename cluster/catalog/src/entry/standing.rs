@@ -8,6 +8,8 @@ use usher_model::{Check, CheckRole};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
     pub host: HostStanding,
+    /// Whether an agent runs on its host. Otherwise nothing shows that the host responds.
+    pub has_agent: bool,
     /// Whether it or its node is in maintenance mode.
     pub is_in_maintenance: bool,
     /// Whether it is not at this address: its host says so in gossip, or a stranger has taken it.
@@ -55,6 +57,7 @@ impl Standing {
     pub(super) fn with(self, checks: &[Arc<Check>]) -> Self {
         let mut standing = self;
         for check in checks {
+            standing.has_agent |= check.role() == CheckRole::Host;
             match check.role() {
                 CheckRole::Host if check.is_critical() => standing.host = HostStanding::Dead,
                 CheckRole::Host | CheckRole::Defined => {}
