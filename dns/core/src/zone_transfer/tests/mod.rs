@@ -27,6 +27,7 @@ use usher_model::{
     Check, HealthStatus, Service,
     permission::{AccessLevel, AclRule, Resource},
 };
+use usher_tests::size::small_or_full;
 
 use super::{
     TransferMessages, ZoneBuilder, ZoneSource, ZoneVersion,
@@ -249,7 +250,7 @@ fn apply_random(fixture: &mut ZoneFixture, change: (u8, u8, u8)) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: small_or_full(8, 40), ..ProptestConfig::default() })]
 
     #[test]
     #[ignore = "needs time"]
