@@ -169,6 +169,10 @@ fn a_dead_server_stays_out_when_a_client_agent_restarts() {
     cluster.wait_until_formed();
     ["s1", "s2"].iter().for_each(|name| register_checked(&cluster[*name], "web"));
     wait_for_reply(&cluster["c1"], WEB, (NoError, 2), "");
+    // An agent that has only just started gossips all its instances in an outage, and that alone keeps the findings.
+    cluster["s1"]
+        .put("/v1/agent/service/register", &json!({"Name": "timer", "Check": {"TTL": "6s", "Status": "passing"}}));
+    wait_for_reply(&cluster["s1"], "timer.service.consul A", (NXDomain, 0), "");
     cluster["s2"].freeze();
     let reader = &mut cluster["c1"];
     wait_for_reply(reader, WEB, (NoError, 1), "");
