@@ -65,6 +65,8 @@ fn mongodb_is_found_by_the_name_of_its_service_also_after_a_move() {
     let programs = std::env::var("USHER_DATABASES").expect("this test needs USHER_DATABASES of .ci/environment");
     let [start, initiate, uri] = recipe("MongoDB");
     let sandbox = start_agent();
+    // On one host, members that start together would compete for one socket in /tmp.
+    let start = format!("{} --nounixsocket", start.trim_end());
     let start = format!("PATH={programs}/mongodb/bin:$PATH\n{}", in_background(&start));
     let start_in = |network| {
         (1..=3).for_each(|number| _ = sandbox.run(&as_member("m", network, number, &start)));
